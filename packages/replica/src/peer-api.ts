@@ -133,6 +133,8 @@ export function peerHandler({
   };
   return (request) => {
     const { method, path } = request;
+    // Only browsers send Origin, and a form on any website could post a join request.
+    if (request.header("origin") !== undefined) return { status: 403, headers: [], body: null };
     if (path === STATUS_PATH && method === "GET") return status(request).then(jsonResponse);
     if (path === JOIN_PATH && method === "POST") return join(request).then(jsonResponse);
     if (path.startsWith("/raft/stream/") && request.header("x-etcd-cluster-id") === clusterId) {

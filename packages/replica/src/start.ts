@@ -2,6 +2,7 @@
 // connects the parts.
 
 import { kvEngine } from "@kv/http";
+import { hasHost } from "@kv/http/internal";
 import type { WaitOptions } from "@kv/raft/node";
 import type { AnyMachine, Replica } from "@kv/raft/replica";
 import { readMembership } from "@kv/raft/internal";
@@ -63,7 +64,13 @@ export async function startReplica<Command, Result>(
     // Listen before storing or announcing an address, in case it is wrong.
     let serve = STARTING;
     const serverTls = tls === null ? null : { ...tls, requestCert: true };
-    const listener = await kvEngine((request) => serve(request), { ...listen, tls: serverTls, logger });
+    const acceptsHost = (name: string): boolean => hasHost([...settings.members.values()], name);
+    const listener = await kvEngine((request) => serve(request), {
+      ...listen,
+      tls: serverTls,
+      acceptsHost,
+      logger,
+    });
     cleanups.push(() => listener.close(CLOSE_GRACE_MS));
 
     const owner = found ?? (await createIdentity(settings));

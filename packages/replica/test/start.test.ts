@@ -1,7 +1,9 @@
 // Tests the options, the data directory and mTLS.
 
 import { execFileSync } from "node:child_process";
+import { once } from "node:events";
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
+import { get } from "node:http";
 import { join } from "node:path";
 import { parseNodeId } from "@kv/raft";
 import { storageTests } from "@kv/raft/testing";
@@ -115,4 +117,18 @@ describe("the WAL on a real disk", () => {
   });
 
   test.for(tests)("$name", ({ run }) => expect(run()).resolves.toBeUndefined());
+});
+
+test("rejects the requests of a web page", async () => {
+  const site = new Site();
+  const members = await site.addresses(["a"]);
+  await site.startAll(members);
+  const statuses = [];
+
+  for (const headers of [{}, { host: "evil.example" }, { origin: "http://evil.example" }]) {
+    const [response] = await once(get(`${members.a}/replica/status`, { headers, agent: false }), "response");
+    statuses.push(response.resume().statusCode);
+  }
+
+  expect(statuses).toEqual([200, 421, 403]);
 });

@@ -34,6 +34,7 @@ initial-cluster: >
 client-transport-security:
   cert-file: a.crt
   key-file: 'a.key'
+  trusted-ca-file: ca.crt
   client-cert-auth: yes
   auto-tls: off
 peer-transport-security:
@@ -46,9 +47,8 @@ const EQUIVALENT = `--name=007 --data-dir=/var/lib/größe --snapshot-count=500 
   --listen-client-urls=https://10.0.0.1:2379 --advertise-client-urls=https://10.0.0.1:2379
   --listen-peer-urls=http://10.0.0.1:2380,http://10.0.0.1:7001
   --initial-cluster=007=http://10.0.0.1:2380,b=http://10.0.0.2:2380
-  --cert-file=a.crt --key-file=a.key --client-cert-auth --peer-trusted-ca-file=ca.crt --peer-client-cert-auth`.split(
-  /\s+/,
-);
+  --cert-file=a.crt --key-file=a.key --trusted-ca-file=ca.crt --client-cert-auth
+  --peer-trusted-ca-file=ca.crt --peer-client-cert-auth`.split(/\s+/);
 
 test.each([
   ["UTF-8", FILE],

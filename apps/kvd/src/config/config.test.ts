@@ -62,7 +62,7 @@ test("uses etcd's defaults without flags", () => {
     auditLog: { path: "", prefixes: [] },
     consulApi: false,
     cors: [],
-    hostWhitelist: ["*"],
+    hostWhitelist: [],
     certAuthErrors: { client: null, peer: null },
     ui: "on",
     watchProgressMs: undefined,

@@ -59,7 +59,7 @@ export interface KvdConfig {
   readonly rootPasswordFile: string;
   /** Origins allowed by CORS. */
   readonly cors: readonly string[];
-  /** Host header values accepted without TLS. `*` or an empty list accepts all. */
+  /** Host header values accepted without TLS, or `*`. An empty list restricts only loopback listeners. */
   readonly hostWhitelist: readonly string[];
   readonly ui: ConsoleMode;
   readonly consulApi: boolean;

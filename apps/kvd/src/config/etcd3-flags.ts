@@ -1,4 +1,4 @@
-// Flags that etcd 3 added, up to 3.6. Most tune features that kvd lacks and are ignored. Flags that operators
+// Flags that etcd 3 added, up to 3.7. Most tune features that kvd lacks and are ignored. Flags that operators
 // rely on for access control prevent startup. Some are applied or accepted only with --replace-etcd3.
 
 import { boolean } from "./flag-values.ts";

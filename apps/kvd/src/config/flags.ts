@@ -110,8 +110,8 @@ const TABLE = {
   cors: member(origins, "", "comma-separated origins allowed by CORS; * allows all"),
   "host-whitelist": member(
     hostNames,
-    "*",
-    "comma-separated Host header values accepted from clients without TLS; * accepts all",
+    "",
+    "comma-separated Host names accepted without TLS, or *; if empty, only loopback listeners reject unknown names",
   ),
   ui: member(word(["on", "read-only", "off"]), "on", "web console at /ui/: on, read-only or off"),
   "consul-api": member(boolean, "false", "serve Consul's GET /v1/kv/KEY, read-only"),

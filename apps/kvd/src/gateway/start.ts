@@ -82,6 +82,7 @@ export async function startGateway(
   const local = clientHandler(gateway, {
     shutdown: shutdown.signal,
     getFastPath: true,
+    origins: config.cors,
     now: () => systemClock.unixNanos(),
     logger: logger.child({ pkg: "etcdhttp" }),
     process: adminHooks(logger, new GatewayMetricsPage(gateway, metrics, [clientTls, etcdTls], auditLog)),

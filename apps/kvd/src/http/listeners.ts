@@ -5,6 +5,7 @@ import type { TlsOptions } from "node:tls";
 import type { HttpHandler, HttpRequest, HttpResponse } from "@kv/rafthttp/http";
 import { kvEngine, nodeEngine } from "@kv/server";
 import type { ConnectionLimit, Engine, Listener, ListenOptions } from "@kv/server";
+import { hasHost } from "@kv/server/internal/member";
 import { addressOf } from "../config/listen-url.ts";
 import type { Address } from "../config/listen-url.ts";
 import type { EngineName } from "../config/types.ts";
@@ -46,7 +47,7 @@ export class Listeners {
   readonly #kind: string;
   readonly #engine: Engine;
   readonly #logger: Logger;
-  readonly #shared: Pick<ListenOptions, "limit" | "http2" | "rejectionOf">;
+  readonly #shared: Pick<ListenOptions, "limit" | "http2" | "rejectionOf" | "acceptsHost">;
   readonly #open: { readonly url: string; readonly listener: Listener }[] = [];
 
   /** `kind` names the listeners in the log: `peers` or `client requests`. They share `limit`. */
@@ -55,7 +56,7 @@ export class Listeners {
     engine: EngineName,
     deps: { readonly limit: ConnectionLimit; readonly logger: Logger } & Pick<
       ListenOptions,
-      "http2" | "rejectionOf"
+      "http2" | "rejectionOf" | "acceptsHost"
     >,
   ) {
     this.#shared = deps;
@@ -78,8 +79,10 @@ export class Listeners {
         throw new KvdError("E_TLS", "https URL has no certificate", {
           fields: { code: "tls-cert-required", url },
         });
+      const acceptsHost = (name: string): boolean =>
+        hasHost([url], name) || this.#shared.acceptsHost?.(name) === true;
       const open = async (at: Address): Promise<Listener> => {
-        const options = { ...this.#shared, ...at, tls: urlTls, logger: this.#logger };
+        const options = { ...this.#shared, ...at, tls: urlTls, acceptsHost, logger: this.#logger };
         const listener = await this.#engine(handler, options);
         this.#open.push({ url, listener });
         return listener;

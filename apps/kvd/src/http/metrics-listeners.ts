@@ -6,6 +6,7 @@ import type { KvdConfig } from "../config/config.ts";
 import type { Logger } from "../log/logger.ts";
 import type { Certificates } from "../tls/reloader.ts";
 import { Listeners } from "./listeners.ts";
+import { clientHosts } from "./own-hosts.ts";
 
 /** Matched against the undecoded path, so that no other route can be spelled as one of these. */
 const SERVED_PATH = /^\/(?:metrics|health|(?:livez|readyz)(?:\/\w+)?)$/;
@@ -23,7 +24,7 @@ const CONNECTIONS_MAX = 32;
  * @throws {KvdError} `E_LISTEN`, `E_TLS`
  */
 export async function serveMetrics(
-  { listenMetricsUrls, httpEngine }: Pick<KvdConfig, "listenMetricsUrls" | "httpEngine">,
+  config: KvdConfig,
   handler: HttpHandler,
   {
     certificates,
@@ -31,13 +32,14 @@ export async function serveMetrics(
   }: { readonly certificates: Pick<Certificates, "listen" | "rejectionOf">; readonly logger: Logger },
 ): Promise<Listeners> {
   const limit = ConnectionLimit.evicting(CONNECTIONS_MAX, logger);
-  const listeners = new Listeners("metrics", httpEngine, {
+  const listeners = new Listeners("metrics", config.httpEngine, {
     limit,
     logger,
     rejectionOf: certificates.rejectionOf,
+    acceptsHost: clientHosts(config),
   });
   const restricted: HttpHandler = (request) => rejectionOf(request) ?? handler(request);
-  await listeners.listen(listenMetricsUrls, restricted, certificates.listen);
+  await listeners.listen(config.listenMetricsUrls, restricted, certificates.listen);
   return listeners;
 }
 

@@ -8,11 +8,13 @@ import type { ConnectionLimit } from "@kv/server";
 import type { AuditLogOptions } from "@kv/server/internal/member";
 import { GrpcCode, grpcFailure, grpcTransport, isGrpcCall, type GrpcMetrics } from "@kv/server/internal/grpc";
 import type { KvdConfig } from "../config/config.ts";
+import { addressOf } from "../config/listen-url.ts";
 import type { Logger } from "../log/logger.ts";
 import type { Certificates } from "../tls/reloader.ts";
 import { InflightWrites } from "./inflight-writes.ts";
 import { Listeners } from "./listeners.ts";
 import { serveMetrics } from "./metrics-listeners.ts";
+import { clientHosts } from "./own-hosts.ts";
 import { withRequestLog } from "./request-log.ts";
 
 /** The drain time if clients have another server to go to. Clients that send more often lose no request. */
@@ -76,10 +78,11 @@ export async function serveClients(
 
 /** Adds CORS, origin and host checks, and request logging. */
 async function serveClientUrls(
-  { listenClientUrls, httpEngine, cors, hostWhitelist }: KvdConfig,
+  config: KvdConfig,
   handler: HttpHandler,
   options: ServeOptions,
 ): Promise<ClientListeners> {
+  const { listenClientUrls, httpEngine, cors, hostWhitelist } = config;
   const { certificates, onReload, limit, logger, requestLogger, waitsForWrites, audit, servesV3 } = options;
   const http2 = {
     ...grpcTransport(servesV3 ?? (() => false), options.grpcMetrics),
@@ -88,11 +91,22 @@ async function serveClientUrls(
     isForwarding: servesV3 === undefined,
   };
   const { rejectionOf } = certificates;
-  const listeners = new Listeners("client requests", httpEngine, { limit, logger, http2, rejectionOf });
+  // A whitelist restricts every listener without TLS, in the middleware, whose denials are audited.
+  const hasWhitelist = hostWhitelist.length > 0;
+  const acceptsHost = hasWhitelist ? () => true : clientHosts(config);
+  const advertised = config.server.advertiseClientUrls.map((url) => addressOf(url).host);
+  const hosts = hasWhitelist ? [...hostWhitelist, ...advertised] : [];
+  const listeners = new Listeners("client requests", httpEngine, {
+    limit,
+    logger,
+    http2,
+    rejectionOf,
+    acceptsHost,
+  });
   const writes = new InflightWrites(systemClock);
   const tracked = waitsForWrites ? writes.track(handler) : handler;
   const served = servesV3 === undefined ? withoutGrpc(tracked, logger) : tracked;
-  const checked = withBrowserChecks(withCors(served, cors), { origins: cors, hosts: hostWhitelist });
+  const checked = withBrowserChecks(withCors(served, cors), { origins: cors, hosts });
   const audited = audit ? withAuditLog(checked, audit) : checked;
   try {
     await listeners.listen(listenClientUrls, withRequestLog(audited, requestLogger), certificates.listen);

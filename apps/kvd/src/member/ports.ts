@@ -7,6 +7,7 @@ import { KeyMetrics, systemClock, type EtcdServer } from "@kv/server";
 import type { KvdConfig } from "../config/config.ts";
 import { warnIfSanMissing } from "../diagnostics/url-warnings.ts";
 import { lateHandler, Listeners } from "../http/listeners.ts";
+import { peerHosts } from "../http/own-hosts.ts";
 import { DRAIN_MS, FLUSH_MS, serveClients, type ClientListeners } from "../http/serve-clients.ts";
 import type { AuditWriter } from "../log/audit-writer.ts";
 import type { Logger, RootLogger } from "../log/logger.ts";
@@ -60,7 +61,11 @@ export class Ports {
   async listenForPeers(setup: TlsSetup): Promise<Certificates> {
     const { config, log } = this.#context;
     const tls = await this.#openCertificates(setup, config.listenPeerUrls);
-    const options = { limit: this.limits.peers, logger: log, rejectionOf: tls.rejectionOf };
+    const acceptsHost = peerHosts(
+      config,
+      () => this.#server?.members().flatMap(({ peerUrls }) => peerUrls) ?? [],
+    );
+    const options = { limit: this.limits.peers, logger: log, rejectionOf: tls.rejectionOf, acceptsHost };
     const peers = (this.#peers = new Listeners("peers", config.httpEngine, options));
     await peers.listen(config.listenPeerUrls, this.#forPeers.handle, tls.listen);
     tls.watch((reloaded) => peers.useCertificates(reloaded));

@@ -132,6 +132,7 @@ function createClientHandler(
   return clientHandler(server, {
     shutdown,
     getFastPath: true,
+    origins: config.cors,
     clientCertUser: config.clientCertUser !== false,
     certificateRules: {
       isExplicit: config.clientCertUser === true,

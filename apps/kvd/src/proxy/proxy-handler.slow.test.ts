@@ -56,7 +56,13 @@ async function startProxy(options: {
     isReadonly: options.isReadonly,
     logger: recordingLogger(log),
   });
-  return nodeEngine(handler, { host: "127.0.0.1", port: 0, tls: null, logger: recordingLogger(log) });
+  return nodeEngine(handler, {
+    host: "127.0.0.1",
+    port: 0,
+    tls: null,
+    acceptsHost: (name) => name === "etcd.example",
+    logger: recordingLogger(log),
+  });
 }
 
 async function restartProxy(options: Parameters<typeof startProxy>[0]): Promise<void> {
@@ -132,7 +138,8 @@ describe("forwarding", () => {
     const { headers } = seen as unknown as { headers: readonly string[] };
     const pairs = headers.flatMap((name, i) => (i % 2 === 0 ? [`${name}: ${headers[i + 1]}`] : []));
     expect(pairs).toStrictEqual([
-      "host: etcd.example:2379",
+      // A member on loopback would reject the proxy's name.
+      expect.stringMatching(/^host: 127\.0\.0\.1:\d+$/),
       "connection: keep-alive",
       "X-Own: 1",
       "x-own: 2",
@@ -149,7 +156,7 @@ describe("forwarding", () => {
   ])("strips Origin only from form posts: %s forwards %j", async (method, origin) => {
     await member(async (request, response) => void response.end(`origin: ${request.headers.origin}`));
 
-    const head = `${method} /v2/keys/q HTTP/1.1\r\nHost: h\r\nOrigin: http://app.example\r\nContent-Length: 7`;
+    const head = `${method} /v2/keys/q HTTP/1.1\r\nHost: localhost\r\nOrigin: http://app.example\r\nContent-Length: 7`;
 
     expect(await exchange(head, "value=x")).toContain(`origin: ${origin}`);
   });
@@ -158,7 +165,7 @@ describe("forwarding", () => {
     await member(async (request, response) => void response.end(await bodyOf(request)));
 
     const reply = await exchange(
-      "POST /v2/keys/q HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked",
+      "POST /v2/keys/q HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked",
       "3\r\nval\r\n4\r\nue=x\r\n0\r\n\r\n",
     );
 
@@ -176,7 +183,7 @@ describe("forwarding", () => {
       response.end("{}");
     });
 
-    const reply = await exchange("GET /v2/keys/a HTTP/1.1\r\nHost: h");
+    const reply = await exchange("GET /v2/keys/a HTTP/1.1\r\nHost: localhost");
 
     expect(reply).toMatch(/^HTTP\/1\.1 412 /);
     expect(reply).toContain("\r\nX-Etcd-Index: 9\r\nContent-Type: application/json\r\n");
@@ -191,7 +198,7 @@ describe("forwarding", () => {
       throw new Error("unexpected request");
     });
 
-    expect(await exchange("GET /health HTTP/1.1\r\nHost: h")).toMatch(
+    expect(await exchange("GET /health HTTP/1.1\r\nHost: localhost")).toMatch(
       /^HTTP\/1\.1 500 [^]*\r\nbroken\r\n0\r\n\r\n$/,
     );
     expect(failed).toStrictEqual([]);
@@ -200,7 +207,7 @@ describe("forwarding", () => {
   test("preserves the Content-Length of a HEAD response", async () => {
     await member((_request, response) => void response.writeHead(200, { "Content-Length": 77 }).end());
 
-    const reply = await exchange("HEAD /v2/keys/a HTTP/1.1\r\nHost: h");
+    const reply = await exchange("HEAD /v2/keys/a HTTP/1.1\r\nHost: localhost");
 
     expect(reply).toContain("Content-Length: 77\r\n");
     expect(reply).toMatch(/\r\n\r\n$/);
@@ -209,7 +216,7 @@ describe("forwarding", () => {
   test("sends no body with a 204", async () => {
     await member((_request, response) => void response.writeHead(204).end());
 
-    expect(await exchange("DELETE /v2/members/1 HTTP/1.1\r\nHost: h")).toMatch(
+    expect(await exchange("DELETE /v2/members/1 HTTP/1.1\r\nHost: localhost")).toMatch(
       /^HTTP\/1\.1 204 (?![^]*Content-Length)[^]*\r\n\r\n$/,
     );
   });
@@ -273,7 +280,7 @@ describe("watches", () => {
       fill();
     });
     const socket = connect(Number(new URL(proxy.url).port), "127.0.0.1");
-    socket.write("GET /v2/keys/ HTTP/1.1\r\nHost: h\r\n\r\n");
+    socket.write("GET /v2/keys/ HTTP/1.1\r\nHost: localhost\r\n\r\n");
     await new Promise((resolve) => socket.once("readable", resolve));
 
     // Without a reader, the member stalls long before the end. Two equal samples show that it has.
@@ -295,7 +302,7 @@ describe("failover", () => {
     );
     const body = method === "PUT" ? "value=1" : "";
 
-    const head = `${method} /v2/keys/a HTTP/1.1\r\nHost: h\r\nContent-Length: ${body.length}`;
+    const head = `${method} /v2/keys/a HTTP/1.1\r\nHost: localhost\r\nContent-Length: ${body.length}`;
     expect(await exchange(head, body)).toMatch(new RegExp(`${method} ${body}$`));
     expect(failed).toStrictEqual([dead]);
   });
@@ -304,7 +311,7 @@ describe("failover", () => {
     await member((request) => void request.socket.destroy());
     await member((_request, response) => void response.end("second"));
 
-    expect(await exchange("GET /v2/keys/a HTTP/1.1\r\nHost: h")).toMatch(/second$/);
+    expect(await exchange("GET /v2/keys/a HTTP/1.1\r\nHost: localhost")).toMatch(/second$/);
   });
 
   test.each(["PUT", "POST", "DELETE"])("does not resend a %s if the connection is reset", async (method) => {
@@ -316,7 +323,10 @@ describe("failover", () => {
     const first = await member(drop);
     await member(drop);
 
-    const reply = await exchange(`${method} /v2/keys/a HTTP/1.1\r\nHost: h\r\nContent-Length: 7`, "value=1");
+    const reply = await exchange(
+      `${method} /v2/keys/a HTTP/1.1\r\nHost: localhost\r\nContent-Length: 7`,
+      "value=1",
+    );
 
     expect(reply).toMatch(/^HTTP\/1\.1 502 /);
     expect(reply).toContain('{"message":"proxy: unable to get response from 1 endpoint(s)"}');
@@ -330,14 +340,14 @@ describe("failover", () => {
       available.push(proxy.url);
       await member((request, response) => void response.end(`${request.method} arrived`));
 
-      const head = `${method} /v2/keys/a HTTP/1.1\r\nHost: h\r\nContent-Length: 7`;
+      const head = `${method} /v2/keys/a HTTP/1.1\r\nHost: localhost\r\nContent-Length: 7`;
       expect(await exchange(head, "value=1")).toMatch(new RegExp(`${method} arrived$`));
       expect(failed).toStrictEqual([proxy.url]);
       expect(log.join("\n")).toContain(`code=proxy-loop endpoint=${proxy.url}`);
 
       available.pop();
       failed.pop();
-      expect(await exchange("GET /v2/keys/a HTTP/1.1\r\nHost: h")).toMatch(/^HTTP\/1\.1 502 /);
+      expect(await exchange("GET /v2/keys/a HTTP/1.1\r\nHost: localhost")).toMatch(/^HTTP\/1\.1 502 /);
     },
   );
 
@@ -345,17 +355,17 @@ describe("failover", () => {
     await deadMember();
     await deadMember();
 
-    expect(await exchange("GET /v2/keys/a HTTP/1.1\r\nHost: h")).toContain(
+    expect(await exchange("GET /v2/keys/a HTTP/1.1\r\nHost: localhost")).toContain(
       '{"message":"proxy: unable to get response from 2 endpoint(s)"}',
     );
-    const reply = await exchange("GET /v2/keys/a HTTP/1.1\r\nHost: h");
+    const reply = await exchange("GET /v2/keys/a HTTP/1.1\r\nHost: localhost");
     expect(reply).toMatch(/^HTTP\/1\.1 503 /);
     expect(reply).toContain('{"message":"proxy: zero endpoints currently available"}');
   });
 
   test("sends an EventSource a closed event instead of 502 and 503", async () => {
     await deadMember();
-    const head = "GET /kv/watch?key=/a HTTP/1.1\r\nHost: h";
+    const head = "GET /kv/watch?key=/a HTTP/1.1\r\nHost: localhost";
 
     for (let i = 0; i < 2; i++)
       expect(await exchange(`${head}\r\nAccept: text/event-stream`)).toMatch(
@@ -368,7 +378,7 @@ describe("failover", () => {
     const received = Promise.withResolvers<void>();
     const silent = await member(() => received.resolve());
     const socket = connect(Number(new URL(proxy.url).port), "127.0.0.1");
-    socket.write("GET /v2/keys/a HTTP/1.1\r\nHost: h\r\n\r\n");
+    socket.write("GET /v2/keys/a HTTP/1.1\r\nHost: localhost\r\n\r\n");
     await received.promise;
 
     socket.destroy();
@@ -390,7 +400,7 @@ describe("failover", () => {
     if (address === null || typeof address === "string") throw new Error("no port was given");
     available.push(`https://127.0.0.1:${address.port}`);
 
-    const replies = Array.from({ length: 3 }, () => exchange("GET /v2/keys/a HTTP/1.1\r\nHost: h"));
+    const replies = Array.from({ length: 3 }, () => exchange("GET /v2/keys/a HTTP/1.1\r\nHost: localhost"));
     await allDialed.promise; // the dial timeout is disabled
 
     for (const socket of dials) socket.destroy();
@@ -402,7 +412,7 @@ describe("failover", () => {
     await restartProxy({ isReadonly: false, readMs: 50, writeMs: 0 });
     const silent = await member(() => undefined);
 
-    expect(await exchange("GET /v2/keys/a HTTP/1.1\r\nHost: h")).toMatch(/^HTTP\/1\.1 502 /);
+    expect(await exchange("GET /v2/keys/a HTTP/1.1\r\nHost: localhost")).toMatch(/^HTTP\/1\.1 502 /);
     expect(failed).toStrictEqual([silent]);
   });
 
@@ -413,7 +423,7 @@ describe("failover", () => {
     const body = "x".repeat(32 * 1_048_576);
 
     const reply = await exchange(
-      `PUT /v2/keys/a HTTP/1.1\r\nHost: h\r\nContent-Length: ${body.length}`,
+      `PUT /v2/keys/a HTTP/1.1\r\nHost: localhost\r\nContent-Length: ${body.length}`,
       body,
     );
 
@@ -433,7 +443,7 @@ describe("failover", () => {
     const body = "x".repeat(32 * 1_048_576);
 
     const reply = await exchange(
-      `PUT /v2/keys/a HTTP/1.1\r\nHost: h\r\nContent-Length: ${body.length}`,
+      `PUT /v2/keys/a HTTP/1.1\r\nHost: localhost\r\nContent-Length: ${body.length}`,
       body,
     );
 
@@ -447,8 +457,8 @@ describe("failover", () => {
       else response.writeHead(301, { Location: `/${"a".repeat(20_000)}` }).end();
     });
 
-    expect(await exchange("GET /v2/keys//a HTTP/1.1\r\nHost: h")).toMatch(/^HTTP\/1\.1 301 /);
-    expect(await exchange("PUT /v2/keys/a HTTP/1.1\r\nHost: h")).toMatch(/^HTTP\/1\.1 502 /);
+    expect(await exchange("GET /v2/keys//a HTTP/1.1\r\nHost: localhost")).toMatch(/^HTTP\/1\.1 301 /);
+    expect(await exchange("PUT /v2/keys/a HTTP/1.1\r\nHost: localhost")).toMatch(/^HTTP\/1\.1 502 /);
     expect(failed).toStrictEqual([]);
   });
 });
@@ -459,10 +469,10 @@ describe("local responses", () => {
     const b = await deadMember();
     failed.push(a);
 
-    expect(await exchange("GET /v2/config/local/proxy HTTP/1.1\r\nHost: h")).toMatch(
+    expect(await exchange("GET /v2/config/local/proxy HTTP/1.1\r\nHost: localhost")).toMatch(
       new RegExp(`\r\nContent-Type: text/plain[^]*\r\n\r\n\\{"endpoints":\\["${b}"\\]\\}\n$`),
     );
-    expect(await exchange("PUT /v2/config/local/proxy HTTP/1.1\r\nHost: h")).toMatch(
+    expect(await exchange("PUT /v2/config/local/proxy HTTP/1.1\r\nHost: localhost")).toMatch(
       /^HTTP\/1\.1 405 [^]*\r\nAllow: GET\r\n/,
     );
   });
@@ -470,7 +480,7 @@ describe("local responses", () => {
   test("does not forward /metrics", async () => {
     await member((_request, response) => void response.end("etcd_server_…"));
 
-    expect(await exchange("GET /metrics HTTP/1.1\r\nHost: h")).toMatch(/^HTTP\/1\.1 404 /);
+    expect(await exchange("GET /metrics HTTP/1.1\r\nHost: localhost")).toMatch(/^HTTP\/1\.1 404 /);
   });
 
   test.each(["HEAD", "PUT", "POST", "DELETE", "OPTIONS"])(
@@ -479,10 +489,10 @@ describe("local responses", () => {
       await restartProxy({ isReadonly: true, readMs: 0, writeMs: 0 });
       await member((_request, response) => void response.end("x"));
 
-      expect(await exchange(`${method} /v2/keys/a HTTP/1.1\r\nHost: h`)).toMatch(
+      expect(await exchange(`${method} /v2/keys/a HTTP/1.1\r\nHost: localhost`)).toMatch(
         /^HTTP\/1\.1 501 [^]*\r\nContent-Length: 0\r\n[^]*\r\n\r\n$/,
       );
-      expect(await exchange("GET /v2/keys/a HTTP/1.1\r\nHost: h")).toMatch(/x$/);
+      expect(await exchange("GET /v2/keys/a HTTP/1.1\r\nHost: localhost")).toMatch(/x$/);
     },
   );
 });

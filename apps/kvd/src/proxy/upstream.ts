@@ -69,6 +69,8 @@ const RESPONSE_HEAD_MAX_BYTES = 4 * 1024 * 1024;
 const PROBE_TIMEOUT_MS = 1_000;
 /** The type, flags and stream ID of an HTTP/2 SETTINGS frame, which follow its 3-byte length. */
 const HTTP2_SETTINGS = "\u0004\0\0\0\0\0";
+/** A member at such a URL rejects a Host that is not its own. */
+const PLAIN_LOOPBACK_URL = /^http:\/\/(?:localhost|127\.[\d.]+|\[::1\])(?::|$)/i;
 
 /** The connection pool to the members. Each concurrent request uses its own connection. */
 export class Upstream {
@@ -130,7 +132,7 @@ export class Upstream {
         origin: endpoint,
         path: request.query === "" ? request.rawPath : `${request.rawPath}?${request.query}`,
         method: request.method,
-        headers: [...headersFor(request, body.length), "Via", this.#via],
+        headers: [...headersFor(request, body.length, endpoint), "Via", this.#via],
         body: body.length === 0 ? null : timedBody(body, startTimer).once("end", stopTimer),
         signal: AbortSignal.any([request.signal, stalled.signal]),
         responseHeaders: "raw",
@@ -206,14 +208,15 @@ function timedBody(body: Uint8Array, startTimer: () => void): Readable {
   });
 }
 
-function headersFor(request: UpstreamRequest, length: number): string[] {
+function headersFor(request: UpstreamRequest, length: number, endpoint: string): string[] {
+  const checksHost = PLAIN_LOOPBACK_URL.test(endpoint);
   const headers: string[] = [];
   const forwarded: string[] = [];
   for (const [name, value] of request.headers) {
     const lower = name.toLowerCase();
     if (lower === "x-forwarded-for") forwarded.push(value);
-    // The proxy has already checked a form's origin. A member knows neither the proxy's name nor its --cors.
-    const isChecked = lower === "origin" && request.method === "POST";
+    // The proxy has already checked the Host and a form's origin. A member knows neither the proxy's name nor its --cors.
+    const isChecked = lower === "host" ? checksHost : lower === "origin" && request.method === "POST";
     if (!HOP_BY_HOP.has(lower) && !REPLACED_REQUEST_HEADERS.has(lower) && !isChecked)
       headers.push(name, value);
   }

@@ -116,7 +116,9 @@ describe.each(["kv", "node"])("with --http-engine=%s", (engine) => {
     const lines = Object.entries(headers).map(([name, value]) => `${name}: ${value}`);
     const socket = connect(Number(port), hostname);
     socket.end(
-      ["POST /raft HTTP/1.1", "Host: x", ...lines, "Content-Length: 100", "", "\x08\x08"].join("\r\n"),
+      ["POST /raft HTTP/1.1", "Host: localhost", ...lines, "Content-Length: 100", "", "\x08\x08"].join(
+        "\r\n",
+      ),
     );
     await once(socket.resume(), "close");
 
@@ -130,7 +132,9 @@ describe.each(["kv", "node"])("with --http-engine=%s", (engine) => {
     socket.on("data", (text: string) => (reply += text));
     const lines = Object.entries(headers).map(([name, value]) => `${name}: ${value}`);
     socket.write(
-      ["POST /raft HTTP/1.1", "Host: x", ...lines, `Content-Length: ${HUGE}`, "", "some"].join("\r\n"),
+      ["POST /raft HTTP/1.1", "Host: localhost", ...lines, `Content-Length: ${HUGE}`, "", "some"].join(
+        "\r\n",
+      ),
     );
 
     await until("a response", () => (reply.includes("\r\n") ? true : null));

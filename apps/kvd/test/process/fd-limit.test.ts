@@ -11,7 +11,7 @@ import { serverCommand } from "../../../../testing/harness/server-process.ts";
 import { until } from "../../../../testing/harness/until.ts";
 
 const LIMIT = 200;
-const WAIT = "GET /v2/keys/w?wait=true HTTP/1.1\r\nHost: x\r\n\r\n";
+const WAIT = "GET /v2/keys/w?wait=true HTTP/1.1\r\nHost: localhost\r\n\r\n";
 
 /** Opens `count` long polls. The server may close some of them. */
 async function flood(url: string, count: number): Promise<readonly Socket[]> {

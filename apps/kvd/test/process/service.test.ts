@@ -196,7 +196,7 @@ test("a failed start logs its reason and exits even while clients are connecting
   const clients = (async () => {
     while (!over.signal.aborted) {
       const socket = connect(Number(port), hostname).on("error", () => undefined);
-      socket.write("GET /health HTTP/1.1\r\nHost: x\r\n\r\n");
+      socket.write("GET /health HTTP/1.1\r\nHost: localhost\r\n\r\n");
       socket.setTimeout(500, () => socket.destroy()); // like a health check with a short timeout
       await new Promise((resolve) => socket.once("close", resolve));
     }

@@ -11,7 +11,7 @@ import { listenKv } from "./kv/kv.ts";
 import { listenNode } from "./node/node.ts";
 
 const SIZE = 300_000;
-const PUT = `PUT /a HTTP/1.1\r\nHost: h\r\nContent-Length: ${SIZE}\r\n\r\n${"x".repeat(SIZE)}`;
+const PUT = `PUT /a HTTP/1.1\r\nHost: localhost\r\nContent-Length: ${SIZE}\r\n\r\n${"x".repeat(SIZE)}`;
 
 /** Returns the body as seen by a handler that requests it `waitMs` after the socket was paused. */
 async function lateBody(

@@ -82,6 +82,9 @@ describe.each([
 
   test.each<[object, string | RegExp]>([
     [{ requestCert: "true" }, "tls.requestCert must be true or false"],
+    [{ requestCert: null }, "tls.requestCert must be true or false if tls.ca is set"],
+    [{ requestCert: undefined }, "tls.requestCert must be true or false if tls.ca is set"],
+    [{ ca: undefined }, "tls.requestCert needs tls.ca"],
     [{ requestCert: 1 }, "tls.requestCert must be true or false"],
     [{ ca: "" }, "tls.ca is empty"],
     [{ crl: Buffer.alloc(0) }, /crl/i],
@@ -93,8 +96,6 @@ describe.each([
   });
 
   test.each<[object, string]>([
-    [{ requestCert: null }, "client certificates are not required"],
-    [{ ca: undefined }, "any CA that Node.js trusts"],
     [{ rejectUnauthorized: false }, "are not verified"],
     [{ crl: "" }, "crl is empty, so revoked certificates are accepted"],
   ])("warns if client authentication is weaker than it appears (%#)", async (slip, warning) => {
@@ -114,16 +115,12 @@ describe.each([
     expect(lines).toEqual([expect.stringContaining("revoked certificates may be accepted")]);
   });
 
-  test.each([
-    [{}, 1],
-    [{ requestCert: false }, 0],
-    [{ requestCert: true }, 0],
-  ])("a CA with %j logs %d warnings", async (demand, count) => {
+  test.each([false, true])("a CA with requestCert %s logs no warning", async (requestCert) => {
     const lines: string[] = [];
 
-    await (await listen({ ...PAIR, ca: TEST_CERTIFICATE, ...demand }, lines)).close();
+    await (await listen({ ...PAIR, ca: TEST_CERTIFICATE, requestCert }, lines)).close();
 
-    expect(lines.filter((line) => line.includes("client certificates are not required"))).toHaveLength(count);
+    expect(lines).toEqual([]);
   });
 });
 
@@ -157,5 +154,5 @@ test.each<[TlsOptions, string]>([
 test("reports all warnings, not only the first", () => {
   const tls = { requestCert: true, pfx: Buffer.of(1), crl: CRL, ticketKeys: Buffer.alloc(48) };
 
-  expect(tlsWarnings(tls).join("\n")).toMatch(/no ca.*in pfx.*revoked/s);
+  expect(tlsWarnings(tls).join("\n")).toMatch(/in pfx.*revoked/s);
 });

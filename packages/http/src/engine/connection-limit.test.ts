@@ -25,7 +25,7 @@ async function answered(url: string, path = "/"): Promise<Socket | null> {
       ? connectTls({ ...to, ca: TEST_CERTIFICATE, checkServerIdentity: () => undefined })
       : connect(to);
   socket.on("error", () => undefined); // a close event follows
-  socket.write(`GET ${path} HTTP/1.1\r\nHost: h\r\n\r\n`);
+  socket.write(`GET ${path} HTTP/1.1\r\nHost: localhost\r\n\r\n`);
   const first = await Promise.race([
     new Promise<string>((resolve) => socket.once("data", () => resolve("data"))),
     new Promise<string>((resolve) => socket.once("close", () => resolve("close"))),
@@ -100,7 +100,7 @@ test.each([
   for (const [index, method] of ["PUT", ...Array<string>(12).fill("GET")].entries()) {
     const socket = connect(Number(new URL(listener.url).port), "127.0.0.1").resume();
     socket.on("error", () => undefined).on("close", () => closed.push(`${method} ${index}`));
-    socket.write(`${method} / HTTP/1.1\r\nHost: h\r\n\r\n`);
+    socket.write(`${method} / HTTP/1.1\r\nHost: localhost\r\n\r\n`);
     await expect.poll(() => enqueue.mock.calls.length, { interval: 1 }).toBe(index + 1);
   }
 

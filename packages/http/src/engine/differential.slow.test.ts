@@ -135,7 +135,7 @@ class Subject implements AsyncDisposable {
 
   static async open(listen: Engine): Promise<Subject> {
     const seen: Seen[] = [];
-    const options = { host: "127.0.0.1", port: 0, tls: null, logger: silentLogger };
+    const options = { host: "127.0.0.1", port: 0, tls: null, logger: silentLogger, acceptsHost: () => true };
     const { listener, server } = await openWithServer(listen, recordIn(seen), options);
     return new Subject(listener, server, seen);
   }

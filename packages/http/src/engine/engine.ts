@@ -16,6 +16,11 @@ export interface ListenOptions {
   /** Certificates and client authentication settings, or null for plain HTTP. */
   readonly tls: TlsOptions | null;
   readonly logger: Logger;
+  /**
+   * Allows further Host names on a loopback address without TLS, where a request for any name but `localhost`, `host`
+   * and IP addresses gets 421. `name` is in lower case, without a port. Other listeners accept every name.
+   */
+  readonly acceptsHost?: ((name: string) => boolean) | undefined;
   /** Connection limit, which may be shared with other listeners. Default: unlimited. */
   readonly limit?: ConnectionLimit;
   /** @internal Serves HTTP/2, including gRPC, with the same handler. Only the kv engine supports it. */

@@ -14,7 +14,7 @@ import { CLOSE_GRACE_MS } from "./limits.ts";
 import { listenKv } from "./kv/kv.ts";
 import { listenNode } from "./node/node.ts";
 
-const GET = "GET /a HTTP/1.1\r\nHost: h\r\n\r\n";
+const GET = "GET /a HTTP/1.1\r\nHost: localhost\r\n\r\n";
 
 const TLS: TlsOptions = { key: TEST_KEY, cert: TEST_CERTIFICATE };
 
@@ -136,7 +136,7 @@ describe.each(ENGINES)("engine $title", ({ engine, listen, tls }) => {
         return text("");
       };
 
-      await exchange(`GET ${url} HTTP/1.1\r\nHost: h\r\n\r\n`);
+      await exchange(`GET ${url} HTTP/1.1\r\nHost: localhost\r\n\r\n`);
 
       expect(seen).toEqual([expected]);
     });
@@ -148,10 +148,10 @@ describe.each(ENGINES)("engine $title", ({ engine, listen, tls }) => {
         return text("");
       };
 
-      await exchange("GET / HTTP/1.1\r\nHost: h\r\nX-b: 1\r\nx-A: 2\r\nX-b: 3\r\n\r\n");
+      await exchange("GET / HTTP/1.1\r\nHost: localhost\r\nX-b: 1\r\nx-A: 2\r\nX-b: 3\r\n\r\n");
 
       expect(seen).toStrictEqual([
-        ["Host", "h"],
+        ["Host", "localhost"],
         ["X-b", "1"],
         ["x-A", "2"],
         ["X-b", "3"],
@@ -163,17 +163,19 @@ describe.each(ENGINES)("engine $title", ({ engine, listen, tls }) => {
       handler = (request) =>
         text(`${request.header("content-type")} ${request.header("x-none")} ${request.remote.address}`);
 
-      const reply = await exchange("GET / HTTP/1.1\r\nHost: h\r\nCONTENT-TYPE: a\r\nContent-Type: b\r\n\r\n");
+      const reply = await exchange(
+        "GET / HTTP/1.1\r\nHost: localhost\r\nCONTENT-TYPE: a\r\nContent-Type: b\r\n\r\n",
+      );
 
       expect(reply).toMatch(/\r\n\r\na undefined 127\.0\.0\.1$/);
     });
 
     test.each([
-      ["none", "POST / HTTP/1.1\r\nHost: h\r\n\r\n", ""],
-      ["with a length", "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 3\r\n\r\nabc", "abc"],
+      ["none", "POST / HTTP/1.1\r\nHost: localhost\r\n\r\n", ""],
+      ["with a length", "POST / HTTP/1.1\r\nHost: localhost\r\nContent-Length: 3\r\n\r\nabc", "abc"],
       [
         "in chunks",
-        "POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nab\r\n1\r\nc\r\n0\r\n\r\n",
+        "POST / HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nab\r\n1\r\nc\r\n0\r\n\r\n",
         "abc",
       ],
     ])("reads a body (%s) as bytes, as text and as a stream", async (_name, bytes, body) => {
@@ -192,10 +194,10 @@ describe.each(ENGINES)("engine $title", ({ engine, listen, tls }) => {
     });
 
     test.each([
-      ["with a length", "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 4\r\n\r\nabcd"],
+      ["with a length", "POST / HTTP/1.1\r\nHost: localhost\r\nContent-Length: 4\r\n\r\nabcd"],
       [
         "in chunks",
-        "POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nab\r\n2\r\ncd\r\n0\r\n\r\n",
+        "POST / HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nab\r\n2\r\ncd\r\n0\r\n\r\n",
       ],
     ])("rejects an oversized body %s and keeps the connection open", async (_name, bytes) => {
       let isText = false;
@@ -212,7 +214,7 @@ describe.each(ENGINES)("engine $title", ({ engine, listen, tls }) => {
 
       connection.send(bytes);
       connection.send(bytes);
-      connection.send("GET / HTTP/1.1\r\nHost: h\r\n\r\n");
+      connection.send("GET / HTTP/1.1\r\nHost: localhost\r\n\r\n");
 
       expect(await connection.until("read")).toMatch(/too_large.*too_large.*read/s);
     });
@@ -229,7 +231,7 @@ describe.each(ENGINES)("engine $title", ({ engine, listen, tls }) => {
       const body = Buffer.alloc(200_000, Buffer.from([0, 0x7f, 0x80, 0xff, 0x61]));
       await using connection = await RawConnection.open(listener.url);
 
-      connection.send("POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 200000\r\n\r\n");
+      connection.send("POST / HTTP/1.1\r\nHost: localhost\r\nContent-Length: 200000\r\n\r\n");
       connection.send(body.subarray(0, 70_001).toString("latin1"));
       await requested;
       connection.send(body.subarray(70_001).toString("latin1"));
@@ -247,7 +249,7 @@ describe.each(ENGINES)("engine $title", ({ engine, listen, tls }) => {
       await using connection = await RawConnection.open(listener.url);
 
       connection.send(
-        `POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 1000000\r\n\r\n${"x".repeat(1_000_000)}`,
+        `POST / HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1000000\r\n\r\n${"x".repeat(1_000_000)}`,
       );
 
       await connection.until("1000000 characters");
@@ -268,7 +270,7 @@ describe.each(ENGINES)("engine $title", ({ engine, listen, tls }) => {
         return text("");
       };
       const connection = await RawConnection.open(listener.url);
-      connection.send("POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 9\r\n\r\nabc");
+      connection.send("POST / HTTP/1.1\r\nHost: localhost\r\nContent-Length: 9\r\n\r\nabc");
       await requested.promise;
       await connection[Symbol.asyncDispose]();
 
@@ -278,7 +280,7 @@ describe.each(ENGINES)("engine $title", ({ engine, listen, tls }) => {
     });
 
     test("sends 100 Continue only when the handler reads the body", async () => {
-      const head = "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 3\r\nExpect: 100-continue\r\n\r\n";
+      const head = "POST / HTTP/1.1\r\nHost: localhost\r\nContent-Length: 3\r\nExpect: 100-continue\r\n\r\n";
       handler = async (request) => text(Buffer.from(await request.body(3)).toString());
       await using reading = await RawConnection.open(listener.url);
       reading.send(head);
@@ -295,7 +297,7 @@ describe.each(ENGINES)("engine $title", ({ engine, listen, tls }) => {
     test("a client that does not wait for 100 Continue keeps its connection", async () => {
       handler = async (request) => text(Buffer.from(await request.body(3)).toString());
       await using connection = await RawConnection.open(listener.url);
-      const head = "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 3\r\nExpect: 100-continue\r\n\r\n";
+      const head = "POST / HTTP/1.1\r\nHost: localhost\r\nContent-Length: 3\r\nExpect: 100-continue\r\n\r\n";
 
       connection.send(`${head}abc`);
       await connection.until("abc");
@@ -307,8 +309,8 @@ describe.each(ENGINES)("engine $title", ({ engine, listen, tls }) => {
 
   describe("responds without calling the handler", () => {
     test.each([
-      ["OPTIONS *", "OPTIONS * HTTP/1.1\r\nHost: h\r\n\r\n", 200],
-      ["an unknown expectation", "GET / HTTP/1.1\r\nHost: h\r\nExpect: miracles\r\n\r\n", 417],
+      ["OPTIONS *", "OPTIONS * HTTP/1.1\r\nHost: localhost\r\n\r\n", 200],
+      ["an unknown expectation", "GET / HTTP/1.1\r\nHost: localhost\r\nExpect: miracles\r\n\r\n", 417],
     ])("%s", async (_name, bytes, status) => {
       handler = () => text("reached");
 
@@ -381,7 +383,7 @@ describe.each(ENGINES)("engine $title", ({ engine, listen, tls }) => {
     ])("HEAD sends only the headers of a %s response", async (_name, body, header) => {
       handler = () => ({ status: 200, headers: [], body });
 
-      const reply = await exchange("HEAD /a HTTP/1.1\r\nHost: h\r\n\r\n");
+      const reply = await exchange("HEAD /a HTTP/1.1\r\nHost: localhost\r\n\r\n");
 
       expect(reply).toContain(header);
       expect(reply).toMatch(/^HTTP\/1\.1 200 OK\r\n.*\r\n\r\n$/s);
@@ -427,7 +429,7 @@ describe.each(ENGINES)("engine $title", ({ engine, listen, tls }) => {
 
       const unframed = await exchange("GET /a HTTP/1.0\r\n\r\n");
       const chunked = await exchange(GET);
-      const head = await exchange("HEAD /a HTTP/1.1\r\nHost: h\r\n\r\n");
+      const head = await exchange("HEAD /a HTTP/1.1\r\nHost: localhost\r\n\r\n");
 
       expect(unframed.split("\r\n\r\n")[1]).toBe(Buffer.concat(parts).toString("latin1"));
       const [chunkedHead, payload] = chunked.split(/\r\n\r\n(.*)/s);
@@ -461,7 +463,7 @@ describe.each(ENGINES)("engine $title", ({ engine, listen, tls }) => {
       handler = () => ({ status: 200, headers: [], body: parts });
 
       const [head, payload = ""] = (await exchange(GET)).split(/\r\n\r\n(.*)/s);
-      const headAlone = await exchange("HEAD /a HTTP/1.1\r\nHost: h\r\n\r\n");
+      const headAlone = await exchange("HEAD /a HTTP/1.1\r\nHost: localhost\r\n\r\n");
 
       expect(head).toContain(header);
       const joined = payload.replaceAll(/(?:^|\r\n)[\da-f]+\r\n/g, "").trimEnd();
@@ -475,7 +477,9 @@ describe.each(ENGINES)("engine $title", ({ engine, listen, tls }) => {
       handler = (request) => (request.path === "/slow" ? promise : text("fast"));
       await using connection = await RawConnection.open(listener.url);
 
-      connection.send("GET /slow HTTP/1.1\r\nHost: h\r\n\r\nGET /fast HTTP/1.1\r\nHost: h\r\n\r\n");
+      connection.send(
+        "GET /slow HTTP/1.1\r\nHost: localhost\r\n\r\nGET /fast HTTP/1.1\r\nHost: localhost\r\n\r\n",
+      );
       await new Promise((done) => setImmediate(done));
       resolve(text("slow"));
 
@@ -637,18 +641,21 @@ describe.each(ENGINES)("engine $title", ({ engine, listen, tls }) => {
   describe("returns 400 and closes the connection for a malformed request", () => {
     test.each([
       ["request line", "FOO\r\n\r\n"],
-      ["blank in the target", "GET /a b HTTP/1.1\r\nHost: h\r\n\r\n"],
-      ["bad escape in the path", "GET /%zz HTTP/1.1\r\nHost: h\r\n\r\n"],
-      ["target without a path", "GET * HTTP/1.1\r\nHost: h\r\n\r\n"],
+      ["blank in the target", "GET /a b HTTP/1.1\r\nHost: localhost\r\n\r\n"],
+      ["bad escape in the path", "GET /%zz HTTP/1.1\r\nHost: localhost\r\n\r\n"],
+      ["target without a path", "GET * HTTP/1.1\r\nHost: localhost\r\n\r\n"],
       ["no Host", "GET / HTTP/1.1\r\n\r\n"],
-      ["two lengths", "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 1\r\nContent-Length: 2\r\n\r\nab"],
+      [
+        "two lengths",
+        "POST / HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1\r\nContent-Length: 2\r\n\r\nab",
+      ],
       [
         "length and chunks",
-        "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 1\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n",
+        "POST / HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n",
       ],
-      ["length that is no number", "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 1x\r\n\r\na"],
-      ["bare line feeds", "GET / HTTP/1.1\nHost: h\n\n"],
-      ["folded header", "GET / HTTP/1.1\r\nHost: h\r\nA: b\r\n c\r\n\r\n"],
+      ["length that is no number", "POST / HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1x\r\n\r\na"],
+      ["bare line feeds", "GET / HTTP/1.1\nHost: localhost\n\n"],
+      ["folded header", "GET / HTTP/1.1\r\nHost: localhost\r\nA: b\r\n c\r\n\r\n"],
     ])("%s", async (_name, bytes) => {
       handler = () => text("reached");
       await using connection = await RawConnection.open(listener.url);
@@ -665,7 +672,7 @@ describe.each(ENGINES)("engine $title", ({ engine, listen, tls }) => {
       handler = () => text("reached");
       await using connection = await RawConnection.open(listener.url);
 
-      connection.send(`GET / HTTP/1.1\r\nHost: h\r\nX: ${"a".repeat(1_200_000)}\r\n\r\n`);
+      connection.send(`GET / HTTP/1.1\r\nHost: localhost\r\nX: ${"a".repeat(1_200_000)}\r\n\r\n`);
 
       expect(await connection.untilClosed()).toMatch(
         /^HTTP\/1\.1 431 .*431 Request Header Fields Too Large$/s,

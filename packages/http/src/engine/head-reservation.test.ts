@@ -30,7 +30,7 @@ function fillBacklog(): number {
 function send(url: string, path: string, sizeBytes: number, ending = "\r\n\r\n"): Socket {
   const socket = connect(Number(new URL(url).port), OPTIONS.host);
   socket.on("error", () => undefined); // the listener resets its connections when it closes
-  socket.write(`GET ${path} HTTP/1.1\r\nHost: h\r\nCookie: ${"x".repeat(sizeBytes)}${ending}`);
+  socket.write(`GET ${path} HTTP/1.1\r\nHost: localhost\r\nCookie: ${"x".repeat(sizeBytes)}${ending}`);
   return socket;
 }
 

@@ -25,7 +25,7 @@ import {
 } from "./limits.ts";
 import { scheduler } from "../runtime/scheduler.ts";
 
-const GET = "GET /a HTTP/1.1\r\nHost: h\r\n\r\n";
+const GET = "GET /a HTTP/1.1\r\nHost: localhost\r\n\r\n";
 const SECOND_MS = 1_000;
 const DAY_MS = 86_400_000;
 
@@ -112,7 +112,7 @@ test("delivers the response before a stream that is aborted in the same iteratio
   const socket = new FakeSocket();
   connectionOn(socket);
 
-  socket.push("GET /a HTTP/1.1\r\nHost: h\r\n\r\nGET /a?wait HTTP/1.1\r\nHost: h\r\n\r\n");
+  socket.push("GET /a HTTP/1.1\r\nHost: localhost\r\n\r\nGET /a?wait HTTP/1.1\r\nHost: localhost\r\n\r\n");
   socket.push(null);
   await iteration();
 
@@ -123,7 +123,7 @@ describe("request smuggling", () => {
   test.each(SMUGGLING_VECTORS)("%s returns %i and later input is not parsed", async (_name, status, head) => {
     await using connection = await RawConnection.open(listener.url);
 
-    connection.send(`${head}\r\nGET /hidden HTTP/1.1\r\nHost: h\r\n\r\n`);
+    connection.send(`${head}\r\nGET /hidden HTTP/1.1\r\nHost: localhost\r\n\r\n`);
 
     // An empty line before a request is allowed, so this request is valid.
     const isGood = head.startsWith("\r\n");
@@ -144,7 +144,7 @@ describe("request smuggling", () => {
   ])("returns 400 for chunks with %s", async (_name, body) => {
     handler = async (request) => text(String((await request.body(100)).length));
     await using connection = await RawConnection.open(listener.url);
-    const head = "PUT /a HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n";
+    const head = "PUT /a HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\n\r\n";
 
     connection.send(`${head}${body}${GET}`);
 
@@ -184,7 +184,7 @@ describe("slow clients", () => {
     };
     const socket = new FakeSocket();
     connectionOn(socket);
-    socket.push("PUT /a HTTP/1.1\r\nHost: h\r\nContent-Length: 9999\r\n\r\n");
+    socket.push("PUT /a HTTP/1.1\r\nHost: localhost\r\nContent-Length: 9999\r\n\r\n");
     await iteration();
 
     await trickle(socket, "x", BODY_STEP_MS + SECOND_MS);
@@ -198,7 +198,7 @@ describe("slow clients", () => {
     const socket = new FakeSocket();
     connectionOn(socket);
     const size = 100 * BODY_STEP_BYTES;
-    socket.push(`PUT /a HTTP/1.1\r\nHost: h\r\nContent-Length: ${size}\r\n\r\n`);
+    socket.push(`PUT /a HTTP/1.1\r\nHost: localhost\r\nContent-Length: ${size}\r\n\r\n`);
     for (let sent = 0; sent < size; sent += BODY_STEP_BYTES) {
       await iteration();
       clock.advance(BODY_STEP_MS - SECOND_MS);
@@ -217,7 +217,7 @@ describe("slow clients", () => {
     const idle = new FakeSocket();
     connectionOn(expecting);
     connectionOn(idle);
-    expecting.push("PUT /a HTTP/1.1\r\nHost: h\r\nContent-Length: 9\r\nExpect: 100-continue\r\n\r\n");
+    expecting.push("PUT /a HTTP/1.1\r\nHost: localhost\r\nContent-Length: 9\r\nExpect: 100-continue\r\n\r\n");
     await iteration();
 
     clock.advance(DAY_MS);
@@ -232,7 +232,7 @@ describe("slow clients", () => {
     handler = () => Promise.withResolvers<HttpResponse>().promise;
     const socket = new FakeSocket();
     connectionOn(socket);
-    socket.push("PUT /a HTTP/1.1\r\nHost: h\r\nContent-Length: 9999999\r\n\r\n");
+    socket.push("PUT /a HTTP/1.1\r\nHost: localhost\r\nContent-Length: 9999999\r\n\r\n");
     socket.push("x".repeat(BODY_QUEUE_MAX_BYTES));
     await iteration();
     expect(socket.isPaused()).toBe(true);
@@ -323,7 +323,7 @@ describe("clients that do not read", () => {
     await using connection = await RawConnection.open(listener.url);
     const size = 2 * BODY_DROP_MAX_BYTES;
 
-    connection.send(`PUT /a HTTP/1.1\r\nHost: h\r\nContent-Length: ${size}\r\n\r\n`);
+    connection.send(`PUT /a HTTP/1.1\r\nHost: localhost\r\nContent-Length: ${size}\r\n\r\n`);
     connection.send("x".repeat(size));
 
     // Without Connection: close, a well-behaved client would reuse the connection.
@@ -337,8 +337,8 @@ test("responds to a thousand pipelined requests in order", async () => {
   await using connection = await RawConnection.open(listener.url);
   const paths = Array.from({ length: 1_000 }, (_, number) => `/${number}`);
 
-  connection.send(paths.map((path) => `GET ${path} HTTP/1.1\r\nHost: h\r\n\r\n`).join(""));
-  connection.send("GET /last HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n");
+  connection.send(paths.map((path) => `GET ${path} HTTP/1.1\r\nHost: localhost\r\n\r\n`).join(""));
+  connection.send("GET /last HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n");
 
   const responses = await connection.untilClosed();
   expect([...responses.matchAll(/\r\n\r\n(\/(?:\d+|last))/g)].map((match) => match[1])).toEqual([
@@ -348,7 +348,7 @@ test("responds to a thousand pipelined requests in order", async () => {
 });
 
 describe("Connection: close", () => {
-  const LAST = "GET /a HTTP/1.1\r\nHost: h\r\nConnection: close\r\n";
+  const LAST = "GET /a HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n";
 
   test.each([
     { name: "closes immediately after a complete request", rest: "\r\n", lingers: false },
@@ -384,7 +384,7 @@ test("a pipelined read sees the preceding write", async () => {
   handler = (request) => (request.method === "PUT" ? write.promise : text(`<${value}>`));
   await using connection = await RawConnection.open(listener.url);
 
-  connection.send(`PUT /a HTTP/1.1\r\nHost: h\r\nContent-Length: 0\r\n\r\n${GET}`);
+  connection.send(`PUT /a HTTP/1.1\r\nHost: localhost\r\nContent-Length: 0\r\n\r\n${GET}`);
   await iteration();
   value = "new";
   write.resolve(text("written"));
@@ -411,7 +411,7 @@ describe("a client that half-closes", () => {
     handler = (request) => (request.path === "/slow" ? promise : text("fast"));
     await using connection = await RawConnection.open(listener.url);
 
-    connection.send(`GET /slow HTTP/1.1\r\nHost: h\r\n\r\n${GET}`);
+    connection.send(`GET /slow HTTP/1.1\r\nHost: localhost\r\n\r\n${GET}`);
     connection.endHalf();
     await iteration();
     resolve(text("slow"));
@@ -436,7 +436,7 @@ describe("a client that half-closes", () => {
     };
     await using connection = await RawConnection.open(listener.url);
 
-    connection.send("PUT /a HTTP/1.1\r\nHost: h\r\nContent-Length: 9\r\n\r\nabc");
+    connection.send("PUT /a HTTP/1.1\r\nHost: localhost\r\nContent-Length: 9\r\n\r\nabc");
     connection.endHalf();
 
     expect(await connection.untilClosed()).toMatch(/^HTTP\/1\.1 400 /);

@@ -45,7 +45,7 @@ afterEach(() => {
 });
 
 function get(path: string): string {
-  return `GET ${path} HTTP/1.1\r\nHost: h\r\n\r\n`;
+  return `GET ${path} HTTP/1.1\r\nHost: localhost\r\n\r\n`;
 }
 
 function open({ url }: Listener): Socket {

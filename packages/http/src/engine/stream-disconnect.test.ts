@@ -34,7 +34,7 @@ test.each([
     onTestFinished(() => listener.close());
     const [client, accepted] = duplexPair();
     server.emit("connection", accepted);
-    client.write("GET / HTTP/1.1\r\nHost: h\r\n\r\n");
+    client.write("GET / HTTP/1.1\r\nHost: localhost\r\n\r\n");
     const signal = await requested;
     await new Promise((resolve) => setImmediate(resolve));
 

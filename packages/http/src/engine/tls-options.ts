@@ -27,8 +27,7 @@ export function checkTls(tls: TlsOptions): void {
   check(!isGiven(tls.ca) || isGiven(tls.requestCert), "requestCert must be true or false if tls.ca is set");
   if (tls.requestCert === true) {
     // Otherwise Node accepts a certificate from any public CA.
-    const hasCa = isGiven(tls.ca) || isFilled(tls.pfx);
-    check(hasCa || tls.rejectUnauthorized === false, "requestCert needs tls.ca");
+    check(isGiven(tls.ca) || tls.rejectUnauthorized === false, "requestCert needs tls.ca");
     check(isWholePem(tls.ca), "ca is empty, or not valid PEM");
     // Node accepts "" for no CRL, and callers rely on that.
     check(tls.crl === "" || isWholePem(tls.crl), "crl is empty, or not valid PEM; pass [] for no CRL");

@@ -7,6 +7,7 @@
  */
 
 export { probeWhenIdle } from "../engine/bind.ts";
+export { hasHost, hostCheck, listensOnLoopback, UNKNOWN_HOST } from "../engine/host-check.ts";
 export { responseShareBytes } from "../engine/http2/call-queues.ts";
 export { GRPC_TYPE, GrpcCode, grpcFailure, statusFields } from "../engine/http2/grpc-status.ts";
 export { grpcTransport } from "../engine/http2/http2-connection.ts";

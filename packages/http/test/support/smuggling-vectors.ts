@@ -1,6 +1,6 @@
 // Request smuggling vectors: heads that two parsers could interpret differently. All must be rejected.
 
-const HOST = "Host: h\r\n";
+const HOST = "Host: localhost\r\n";
 /** Valid heads, to which a vector adds its fields. */
 const GET = `GET /a HTTP/1.1\r\n${HOST}`;
 const PUT = `PUT /a HTTP/1.1\r\n${HOST}`;
@@ -37,7 +37,7 @@ export const SMUGGLING_VECTORS: readonly (readonly [name: string, status: 400 | 
     ["two Hosts with 1.0", 400, `GET /a HTTP/1.0\r\n${HOST}Host: i\r\n`],
     ["a blank before the colon", 400, `${GET}Content-Length : 1\r\n`],
     ["a tab before the colon", 400, `${GET}Transfer-Encoding\t: chunked\r\n`],
-    ["a blank before the name", 400, `GET /a HTTP/1.1\r\n Host: h\r\n`],
+    ["a blank before the name", 400, `GET /a HTTP/1.1\r\n Host: localhost\r\n`],
     ["a folded value", 400, `${GET}A: b\r\n\tc\r\n`],
     ["a field without a colon", 400, `${GET}A\r\n`],
     ["a field without a name", 400, `${GET}: b\r\n`],

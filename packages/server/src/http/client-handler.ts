@@ -22,6 +22,7 @@ import { localReads } from "../streams/read-body.ts";
 import type { Server } from "../api/server-api.ts";
 import { AuthHandler } from "./v2/auth.ts";
 import { isCleanPath, redirectToCleanPath } from "./middleware/clean-path.ts";
+import { withBrowserChecks } from "./middleware/origin-checks.ts";
 import { consulRoutes, rejectConsulRequest } from "./consul/routes.ts";
 import { debugVarsHandler } from "./admin/debug-vars.ts";
 import {
@@ -80,6 +81,8 @@ export interface ClientHandlerDeps {
   readonly watchProgressMs?: number | undefined;
   /** @internal Lets the simulator check the budget for responses, and run it on its own clock. */
   readonly createReaders?: (deps: ReaderBudgetDeps) => ReaderBudget;
+  /** The other origins that may POST, as in `withCors`: exact strings, or `*` for any. Default: none. */
+  readonly origins?: readonly string[];
   /** Serves Consul's `GET /v1/kv/KEY`. Default: false. */
   readonly consulApi?: boolean;
   /**
@@ -118,7 +121,7 @@ export function clientHandler(server: Server, given: Partial<ClientHandlerDeps> 
   const port: ClientPort = { server, deps, exact, ...auth, ...accounting };
   const dispatch = dispatcher(port, createApis(port));
   const handle = withResponseTracking(port, dispatch);
-  return withReadinessWait(port, handle);
+  return withBrowserChecks(withReadinessWait(port, handle), { origins: deps.origins ?? [], hosts: [] });
 }
 
 type Deps = ClientHandlerDeps & { readonly getFastPath: boolean };

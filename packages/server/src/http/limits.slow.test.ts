@@ -64,7 +64,7 @@ describe.each([
     async (method) => {
       const path = `/v2/keys${"/a".repeat(LEVEL_COUNT)}`;
 
-      const response = await responseTo(`${method} ${path} HTTP/1.1\r\nHost: a\r\n\r\n`, "\n\r\n{");
+      const response = await responseTo(`${method} ${path} HTTP/1.1\r\nHost: localhost\r\n\r\n`, "\n\r\n{");
 
       expect(response).toMatch(/^HTTP\/1\.1 400 Bad Request\r\n/);
       expect(response).toContain(
@@ -76,7 +76,7 @@ describe.each([
   test("redirects a path of 100,000 empty levels", async () => {
     const path = `/v2/keys${"/".repeat(LEVEL_COUNT)}`;
 
-    const response = await responseTo(`GET ${path} HTTP/1.1\r\nHost: a\r\n\r\n`, "\r\n\r\n");
+    const response = await responseTo(`GET ${path} HTTP/1.1\r\nHost: localhost\r\n\r\n`, "\r\n\r\n");
 
     expect(response).toMatch(/^HTTP\/1\.1 301 /);
     expect(response).toContain("\r\nLocation: /v2/keys/\r\n");
@@ -85,13 +85,13 @@ describe.each([
   test("returns 431 for a 1 MiB key", async () => {
     const path = `/v2/keys/${"a".repeat(1_048_576)}`;
 
-    const response = await responseTo(`PUT ${path} HTTP/1.1\r\nHost: a\r\n\r\n`, "\r\n\r\n");
+    const response = await responseTo(`PUT ${path} HTTP/1.1\r\nHost: localhost\r\n\r\n`, "\r\n\r\n");
 
     expect(response).toMatch(/^HTTP\/1\.1 431 Request Header Fields Too Large\r\n/);
   });
 
   test("rejects a form above 10 MiB before reading it", async () => {
-    const head = `PUT /v2/keys/a HTTP/1.1\r\nHost: a\r\n${FORM_TYPE}\r\nContent-Length: ${FORM_SIZE_MAX_BYTES + 1}`;
+    const head = `PUT /v2/keys/a HTTP/1.1\r\nHost: localhost\r\n${FORM_TYPE}\r\nContent-Length: ${FORM_SIZE_MAX_BYTES + 1}`;
 
     const response = await responseTo(`${head}\r\n\r\nvalue=`, "}\n");
 
@@ -100,7 +100,7 @@ describe.each([
   });
 
   test("rejects a chunked form once it exceeds 10 MiB", async () => {
-    const head = `PUT /v2/keys/a HTTP/1.1\r\nHost: a\r\n${FORM_TYPE}\r\nTransfer-Encoding: chunked`;
+    const head = `PUT /v2/keys/a HTTP/1.1\r\nHost: localhost\r\n${FORM_TYPE}\r\nTransfer-Encoding: chunked`;
     const chunk = `100000\r\n${"a".repeat(0x100000)}\r\n`;
 
     const response = await responseTo(`${head}\r\n\r\n${chunk.repeat(11)}0\r\n\r\n`, "}\n");
@@ -110,7 +110,7 @@ describe.each([
 
   test.each(["a=1&", "a&", "value=1&"])("rejects 100,000 parameters %s and accepts 10,000", async (pair) => {
     const send = (count: number): Promise<string> =>
-      responseTo(`GET /v2/keys/a?${pair.repeat(count)} HTTP/1.1\r\nHost: a\r\n\r\n`, "}\n");
+      responseTo(`GET /v2/keys/a?${pair.repeat(count)} HTTP/1.1\r\nHost: localhost\r\n\r\n`, "}\n");
 
     expect(await send(100_000)).toContain(
       '"message":"Invalid POST form","cause":"more than 10000 parameters"',

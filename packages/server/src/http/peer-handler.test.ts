@@ -56,3 +56,9 @@ test.each(["/raft", "/raft/stream/message/abc", "/members/", "/v2/keys/a", "/"])
     expect(transport).toHaveBeenLastCalledWith(request);
   },
 );
+
+test("rejects a POST from a web page", async () => {
+  const headers = { host: "127.0.0.1:2380", origin: "http://evil.example" };
+
+  expect(await handler(fakeRequest("POST", "/raft", { headers }))).toMatchObject({ status: 403 });
+});

@@ -20,6 +20,7 @@ import { CLIENTS_PATH } from "../usage/client-rows.ts";
 import { withAuditLog, type AuditLogOptions } from "./call/audit-log.ts";
 import { clusterIdHeader, JSON_TYPE, messageResponse, methodNotAllowed } from "./encoding/responses.ts";
 import { versionHandler } from "./admin/version.ts";
+import { withBrowserChecks } from "./middleware/origin-checks.ts";
 import { whenReady } from "./middleware/when-ready.ts";
 
 /** Caps the connections that one join request causes. */
@@ -105,7 +106,7 @@ export function peerHandler(
   ]);
   const join = joins && ((request: HttpRequest) => serveJoin(request, server.clusterId, joins));
   const auditedJoin = join && auditLog ? withAuditLog(join, auditLog) : join;
-  return (request) => {
+  const route: HttpHandler = (request) => {
     if (request.path === "/version" || request.path === "/members") return serveWhenReady(request);
     if (request.path === JOIN_PATH && request.method === "POST" && auditedJoin !== undefined)
       return auditedJoin(request);
@@ -117,6 +118,7 @@ export function peerHandler(
       ? messageResponse(503, "member is restoring a snapshot")
       : jsonResponse(report, server.clusterId);
   };
+  return withBrowserChecks(route, { origins: [], hosts: [] });
 }
 
 function clusterReport(clusterId: string, members: readonly Member[] | null): object | undefined {

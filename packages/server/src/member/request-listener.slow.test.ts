@@ -253,3 +253,28 @@ test("reads an HTTP/2 body without Content-Length", async () => {
   server.close();
   expect([withBody, without].map((response) => JSON.parse(response).node.value)).toStrictEqual(["1", "2"]);
 });
+
+async function statusOf(url: string, method: string, headers: Record<string, string>): Promise<unknown> {
+  const [response] = await once(request(url, { method, headers }).end(), "response");
+  return response.resume().statusCode;
+}
+
+test("rejects an unknown Host on loopback only", async () => {
+  await using app = await startApp(undefined, { acceptsHost: (name) => name === "kv.example" });
+  await using wide = createHttpServer(requestListener(app.member)).listen(0, "0.0.0.0");
+  await once(wide, "listening");
+  const wideUrl = `http://127.0.0.1:${(wide.address() as AddressInfo).port}`;
+
+  expect(await statusOf(`${app.url}/version`, "GET", { host: "evil.example" })).toBe(421);
+  expect(await statusOf(`${app.url}/version`, "GET", { host: "kv.example" })).toBe(200);
+  expect(await statusOf(`${wideUrl}/version`, "GET", { host: "alias.example" })).toBe(200);
+});
+
+test("rejects a POST from another origin, unless it is listed", async () => {
+  await using app = await startApp(undefined, { origins: ["http://app.example"] });
+  const url = `${app.url}/v2/keys/jobs`;
+
+  expect(await statusOf(url, "POST", { origin: "http://evil.example" })).toBe(403);
+  for (const origin of ["http://app.example", app.url])
+    expect(await statusOf(url, "POST", { origin })).toBe(201);
+});

@@ -1,9 +1,19 @@
 // Mounts the client API in an existing HTTP server, such as node:http or Express.
 
 import type { IncomingMessage, ServerResponse } from "node:http";
-import type { Socket } from "node:net";
+import { Server, type Socket } from "node:net";
 import { warningsOnly } from "@kv/http";
-import { probeWhenIdle, Connections, mayHaveBody, NodeFront } from "@kv/http/internal";
+import {
+  probeWhenIdle,
+  Connections,
+  hasHost,
+  hostCheck,
+  listensOnLoopback,
+  mayHaveBody,
+  NodeFront,
+  UNKNOWN_HOST,
+} from "@kv/http/internal";
+import type { HttpHandler } from "@kv/rafthttp/http";
 import type { EtcdServer } from "./etcd-server.ts";
 import { clientHandler, type ClientHandlerDeps } from "../http/client-handler.ts";
 
@@ -36,12 +46,22 @@ export function requestListener(
   deps: Partial<ClientHandlerDeps> & {
     /** Also serves `/kv/`. Default: false, because existing middleware may protect only `/v2`. */
     readonly kvApi?: boolean;
+    /** As in `ListenOptions`. The member's advertised client names are always allowed. */
+    readonly acceptsHost?: (name: string) => boolean;
   } = {},
 ): RequestListener {
   const logger = deps.logger ?? warningsOnly;
   const connections = new Connections();
-  const known = new WeakSet<Socket>();
-  const front = new NodeFront(clientHandler(server, deps), connections, logger);
+  const handler = clientHandler(server, deps);
+  const isKnownHost = hostCheck(
+    (name) =>
+      deps.acceptsHost?.(name) === true ||
+      server.members().some(({ clientUrls }) => hasHost(clientUrls, name)),
+  );
+  const checked: HttpHandler = (request) => (isKnownHost(request) ? handler(request) : UNKNOWN_HOST);
+  const loopbackFront = new NodeFront(checked, connections, logger);
+  const otherFront = new NodeFront(handler, connections, logger);
+  const fronts = new WeakMap<Socket, NodeFront>();
   const endStreams = (): void => connections.endStreams();
   server.stopped.then(endStreams, endStreams);
   return (incoming, outgoing, next) => {
@@ -60,11 +80,20 @@ export function requestListener(
       outgoing.writeHead(500, PLAIN_TEXT).end(CONSUMED);
       return;
     }
-    if (!known.has(socket)) {
-      known.add(socket);
+    let front = fronts.get(socket);
+    if (front === undefined) {
+      front = cameThroughLoopback(socket) ? loopbackFront : otherFront;
+      fronts.set(socket, front);
       connections.add(socket);
       probeWhenIdle(socket);
     }
     front.serve(incoming, outgoing, false);
   };
+}
+
+/** Node sets `server` on each socket that a server accepts. A closing server has no address, so it may be loopback. */
+function cameThroughLoopback(socket: Socket): boolean {
+  const listener: unknown = Reflect.get(socket, "server");
+  if (!(listener instanceof Server)) return false;
+  return listener.listening ? listensOnLoopback(listener) : socket.localAddress !== undefined;
 }

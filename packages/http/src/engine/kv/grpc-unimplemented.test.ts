@@ -56,7 +56,7 @@ test("accepts frames split at any point and closes the connection on invalid inp
   expect(await connection.until(acknowledged)).toBe(NO_SETTINGS + acknowledged);
   connection.send("\0\x04\0\0\0\0\0");
   await connection.until(acknowledged + acknowledged);
-  connection.send("GET / HTTP/1.1\r\nHost: h\r\n\r\n");
+  connection.send("GET / HTTP/1.1\r\nHost: localhost\r\n\r\n");
 
   expect(await connection.untilClosed()).not.toContain("reached");
   await listener.close();

@@ -6,6 +6,7 @@ import { createServer as createTlsServer, type TlsOptions } from "node:tls";
 import { systemClock, type Clock } from "@kv/rafthttp";
 import { WarningLimiter } from "@kv/rafthttp/internal";
 import { ChurnMap } from "../../runtime/churn-map.ts";
+import { withLoopbackHosts } from "../host-check.ts";
 import { RequestScheduler } from "../request-scheduler.ts";
 import { withTlsDefaults } from "../tls-options.ts";
 import { bind, type Shutdown } from "../bind.ts";
@@ -44,7 +45,7 @@ export function kvEngineWith(clock: Timers): Engine<Required<Listener>> {
     const requestScheduler = new RequestScheduler();
     requestScheduler.attach(server);
     const context: ConnectionContext = {
-      handler,
+      handler: withLoopbackHosts(handler, server, options),
       logger: options.logger,
       warnings: new WarningLimiter(options.logger, systemClock),
       deadlines: new Deadlines(clock),

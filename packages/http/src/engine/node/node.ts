@@ -23,6 +23,7 @@ import { Connections } from "./connections.ts";
 import type { Engine, Listener, ListenOptions } from "../engine.ts";
 import { errorPage, INTERNAL_ERROR, OVERLOADED, SERVER_OPTIONS } from "../error-pages.ts";
 import { HeadReservation } from "../head-reservation.ts";
+import { withLoopbackHosts } from "../host-check.ts";
 import { FREE_HEAD_BYTES, HEAD_SIZE_MAX_BYTES, LINGER_MS } from "../limits.ts";
 import { NodeRequest } from "./node-request.ts";
 import { writeStream, writeWhole } from "./node-response.ts";
@@ -48,7 +49,7 @@ export const listenNode: Engine<Required<Listener>> = async (handler, options) =
   const requestScheduler = new RequestScheduler();
   requestScheduler.attach(server);
   const connections = new Connections();
-  const front = new NodeFront(handler, connections, options.logger);
+  const front = new NodeFront(withLoopbackHosts(handler, server, options), connections, options.logger);
   const pendingBySocket = new WeakMap<Socket, PendingRequests>();
   server.on(options.tls === null ? "connection" : "secureConnection", (socket: Socket) => {
     const state = connections.add(socket);

@@ -51,7 +51,7 @@ function sizeOf(body: string): string {
 
 function headOf(line: string, headers: string, framing: string, body: string): string {
   const announced = framing.replace("LENGTH", String(body.length));
-  return `${line} HTTP/1.1\r\nHost: h\r\n${headers}${announced}\r\n\r\n`;
+  return `${line} HTTP/1.1\r\nHost: localhost\r\n${headers}${announced}\r\n\r\n`;
 }
 
 const now = () => 0n;

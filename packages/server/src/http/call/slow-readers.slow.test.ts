@@ -137,7 +137,7 @@ test("rejects blocking queries at the limit, and releases them when their client
   const sockets = Array.from({ length: 40 }, (_, n) => {
     const socket = connect(Number(new URL(url).port), "127.0.0.1");
     socket.write(
-      `GET /v1/kv/${String(n).padEnd(6_000, "x")}?index=${store.index} HTTP/1.1\r\nHost: a\r\n\r\n`,
+      `GET /v1/kv/${String(n).padEnd(6_000, "x")}?index=${store.index} HTTP/1.1\r\nHost: localhost\r\n\r\n`,
     );
     return socket;
   });

@@ -20,30 +20,34 @@ test("reports the errors of middleware and handlers as gRPC statuses", async () 
   const { dial } = await listen(withBrowserChecks(crash, { origins: [], hosts: ["known"] }));
   const session = dial();
 
-  const denied = await unary(session, "/unary", message(1), { ":authority": "other:2379" });
+  const denied = await unary(session, "/unary", message(1), { origin: "http://other" });
   const failed = await unary(session, "/unary", message(1), { ":authority": "known:2379" });
 
   expect(denied.fields).toMatchObject({
     "grpc-status": "7",
-    "grpc-message": expect.stringMatching(/^Host /),
+    "grpc-message": expect.stringMatching(/^Cross-origin /),
   });
   expect(failed.fields).toMatchObject({ "grpc-status": "2", "grpc-message": "Internal Server Error" });
 });
 
-test("serves etcd's Go client 3.5.0, whose authority is no host, also with a host whitelist", async () => {
-  const { listener } = await listen(withBrowserChecks(() => ok("served"), { origins: [], hosts: ["known"] }));
-  await using connection = await RawConnection.open(listener.url);
-  const authority = "#initially=[http://a:2379;http://b:2379]";
+test.each(["#initially=[http://a:2379;http://b:2379]", "etcd-endpoints"])(
+  "serves the gRPC authority %s, also with a host whitelist",
+  async (authority) => {
+    const { listener } = await listen(
+      withBrowserChecks(() => ok("served"), { origins: [], hosts: ["known"] }),
+    );
+    await using connection = await RawConnection.open(listener.url);
 
-  connection.send(
-    START +
-      frame(
-        HEADERS,
-        END_HEADERS,
-        1,
-        CALL.replace("\x01h", String.fromCharCode(authority.length) + authority),
-      ),
-  );
+    connection.send(
+      START +
+        frame(
+          HEADERS,
+          END_HEADERS,
+          1,
+          CALL.replace("\x01h", String.fromCharCode(authority.length) + authority),
+        ),
+    );
 
-  expect(await connection.until("grpc-status")).toContain("served");
-});
+    expect(await connection.until("grpc-status")).toContain("served");
+  },
+);

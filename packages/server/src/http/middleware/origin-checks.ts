@@ -1,7 +1,7 @@
 // Protects against CSRF and DNS rebinding. A form on any website can POST to any address, and pointing a
 // domain at a member makes it same-origin with that domain.
 
-import { isIP } from "node:net";
+import { hostCheck, UNKNOWN_HOST } from "@kv/http/internal";
 import type { HttpHandler, HttpRequest, HttpResponse } from "@kv/rafthttp/http";
 import { auditOf } from "../../auth/access/audit-record.ts";
 import { textResponse } from "../encoding/responses.ts";
@@ -18,18 +18,14 @@ const ANY = "*";
 
 const FOREIGN_ORIGIN = textResponse(403, "Cross-origin request rejected. Allow the origin with --cors.");
 
-const UNKNOWN_HOST = textResponse(
-  421,
-  "Host header not allowed. Add the name to --host-whitelist, or use HTTPS.",
-);
-
 /** Wraps `handler` to reject cross-origin POSTs and requests for an unknown Host. */
 export function withBrowserChecks(handler: HttpHandler, { origins, hosts }: BrowserChecks): HttpHandler {
   const isAnyOrigin = origins.includes(ANY);
   const isAnyHost = hosts.length === 0 || hosts.includes(ANY);
-  const knownHosts = new Set(["localhost", ...hosts.map((host) => host.toLowerCase())]);
+  const knownHosts = new Set(hosts.map((host) => host.toLowerCase()));
+  const isKnownHost = hostCheck((name) => knownHosts.has(name));
   return (request) => {
-    if (!isAnyHost && !isKnownHost(request, knownHosts)) return deny(request, UNKNOWN_HOST);
+    if (!isAnyHost && !isKnownHost(request)) return deny(request, UNKNOWN_HOST);
     // Other mutating methods need a CORS preflight, which fails.
     if (request.method === "POST" && !isAnyOrigin && isForeign(request, origins))
       return deny(request, FOREIGN_ORIGIN);
@@ -40,25 +36,6 @@ export function withBrowserChecks(handler: HttpHandler, { origins, hosts }: Brow
 function deny(request: HttpRequest, response: HttpResponse): HttpResponse {
   auditOf(request)?.deny();
   return response;
-}
-
-/**
- * Checks the Host header. Browsers always send one, and with TLS they have verified the name against the
- * certificate.
- */
-function isKnownHost(request: HttpRequest, known: ReadonlySet<string>): boolean {
-  const header = request.header("host") ?? "";
-  // etcd's Go client 3.5.0 sends its endpoint list instead of a host. No URL has such a host.
-  if (header.startsWith("#initially=")) return true;
-  const host = nameOf(header);
-  return host === "" || known.has(host) || isIP(host) !== 0 || request.isSecure === true;
-}
-
-/** Strips the port, IPv6 brackets and a trailing dot. */
-function nameOf(host: string): string {
-  if (isIP(host) !== 0) return host;
-  const address = /^\[([^\]]*)\](?::\d*)?$/.exec(host)?.[1];
-  return address ?? host.replace(/:\d*$/, "").replace(/\.$/, "").toLowerCase();
 }
 
 /**

@@ -15,3 +15,4 @@ export { validateRequest } from "../../entries/v2/validate-request.ts";
 export { probeResponse, type ProbeChecks } from "../../http/admin/health.ts";
 export { withAuditLog, type AuditLogOptions } from "../../http/call/audit-log.ts";
 export { validateInitialCluster } from "../../start/new-cluster.ts";
+export { hasHost } from "@kv/http/internal";

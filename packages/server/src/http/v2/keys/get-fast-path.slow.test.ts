@@ -16,7 +16,7 @@ import { startedServer } from "../../../../test/support/http/started-server.ts";
 import { KeyMetrics } from "./key-metrics.ts";
 
 const REQUEST_COUNT = 1_500;
-const FIELDS = "Host: h\r\nUser-Agent: t\r\n";
+const FIELDS = "Host: localhost\r\nUser-Agent: t\r\n";
 
 const VALUES: Readonly<Record<string, string>> = {
   "/a": "plain",
