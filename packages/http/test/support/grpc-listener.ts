@@ -36,7 +36,13 @@ export async function listen(
   options: Partial<ListenOptions> = {},
 ): Promise<TestListener> {
   const clock = new ManualClock();
-  const defaults = { host: "127.0.0.1", port: 0, tls: null, logger: silentLogger };
+  const defaults = {
+    host: "127.0.0.1",
+    acceptsHost: (name) => ["h", "kv", "known", "other"].includes(name),
+    port: 0,
+    tls: null,
+    logger: silentLogger,
+  };
   const http2 = grpcTransport(() => true);
   const listener = await kvEngineWith(clock)(handler, { ...defaults, http2, ...options });
   const sessions: ClientHttp2Session[] = [];

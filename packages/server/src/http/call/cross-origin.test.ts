@@ -26,6 +26,7 @@ test.for([false, true])(
     const handler = checkedHandler(v3.api.server, {
       logger: silentLogger,
       clientCertUser: true,
+      origins: ["*"],
       certificateRules: { isExplicit: true, replacesEtcd3, enablesV2: false },
       consulApi: true,
       console: { isReadOnly: false, load: async () => ({ build: "test", files: new Map() }) },

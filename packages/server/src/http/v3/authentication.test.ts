@@ -151,7 +151,7 @@ test("each call on a shared gRPC connection has its own user", async () => {
 
 test("a certificate user needs no token, but another website cannot use the certificate", async () => {
   const { v3 } = await V3Client.withUsers();
-  const inner = checkedHandler(v3.api.server, { logger: silentLogger, clientCertUser: true });
+  const inner = checkedHandler(v3.api.server, { logger: silentLogger, clientCertUser: true, origins: ["*"] });
   const send = async (origins: string[], headers: Record<string, string>) => {
     const request = v3.requestOf("/kv/put", `{"key":"${btoa(OWN.key)}"}`, {
       "content-type": "text/plain",
