@@ -38,7 +38,7 @@ export async function listen(
   const clock = new ManualClock();
   const defaults = {
     host: "127.0.0.1",
-    acceptsHost: (name) => ["h", "kv", "known", "other"].includes(name),
+    acceptsHost: (name: string) => ["a", "h", "kv", "known", "other"].includes(name),
     port: 0,
     tls: null,
     logger: silentLogger,
