@@ -21,7 +21,7 @@ export class SocketWriter implements Disposable {
   put(key: string, value: string): Promise<void> {
     if (this.#failure !== null) return Promise.reject(this.#failure);
     const body = `value=${value}`;
-    const headers = `Host: bench\r\nContent-Type: application/x-www-form-urlencoded\r\nContent-Length: ${body.length}`;
+    const headers = `Host: localhost\r\nContent-Type: application/x-www-form-urlencoded\r\nContent-Length: ${body.length}`;
     const request = `PUT /v2/keys${key} HTTP/1.1\r\n${headers}\r\n\r\n${body}`;
     const write = { request, ...Promise.withResolvers<void>() };
     this.#queued.push(write);

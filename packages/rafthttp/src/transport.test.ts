@@ -634,7 +634,7 @@ async function openStream(member: TestMember, from: NodeId, kind = "msgapp"): Pr
   const socket = connect(member.port, "127.0.0.1");
   const head = [
     `GET /raft/stream/${kind}/${from} HTTP/1.1`,
-    "Host: test",
+    "Host: localhost",
     "X-Etcd-Cluster-ID: c1",
     "X-Server-Version: 2.3.8",
     "X-Min-Cluster-Version: 2.2.0",

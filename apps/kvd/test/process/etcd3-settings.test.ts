@@ -157,7 +157,7 @@ describe.runIf(isInstalled("openssl", ["version"]))("--replace-etcd3", { timeout
       ]);
       expect(server.log).toContain("etcd Version: 3.5.27");
       expect(server.log).not.toMatch(/version(:| to) 2\./i);
-      await expect.poll(() => printer.output, POLL).toMatch(/^etcd Version: 3\.5\.16\n/);
+      await expect.poll(() => printer.output, POLL).toMatch(/^etcd Version: 3\.5\.27\n/);
     },
   );
 

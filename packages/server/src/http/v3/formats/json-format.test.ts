@@ -19,7 +19,9 @@ async function open(
   const socket = connect(Number(new URL(listener.url).port), "127.0.0.1").setEncoding("latin1");
   onTestFinished(() => (socket.destroy(), listener.close()));
   const body = messages.map((message) => JSON.stringify(message)).join("");
-  socket.write(`POST /v3${path} HTTP/1.1\r\nHost: kv\r\nContent-Length: ${body.length}\r\n\r\n${body}`);
+  socket.write(
+    `POST /v3${path} HTTP/1.1\r\nHost: localhost\r\nContent-Length: ${body.length}\r\n\r\n${body}`,
+  );
   let text = "";
   socket.on("data", (data) => (text += String(data)));
   const chunks = (): string[] =>
