@@ -119,7 +119,7 @@ test.each([
 
 test("auto-TLS overrides mTLS on its own port only, and reports each setting that it overrides", () => {
   const { clientTls, peerTls, clientCertUser, warnings } = config(
-    "--auto-tls --client-cert-auth --trusted-ca-file=a --client-crl-file=b --peer-trusted-ca-file=c",
+    "--auto-tls --client-cert-auth=false --trusted-ca-file=a --client-crl-file=b --peer-trusted-ca-file=c",
   );
 
   expect(clientTls).toMatchObject({ clientCertAuth: false, trustedCaFile: "", auto: { validityDays: 365 } });
@@ -128,7 +128,6 @@ test("auto-TLS overrides mTLS on its own port only, and reports each setting tha
   expect(peerTls.clientCertAuth).toBe(true);
   expect(warnings.map(({ code, flag }) => `${code} ${flag}`)).toEqual([
     "tls-auto-unauthenticated --auto-tls",
-    "flag-ignored --client-cert-auth",
     "flag-ignored --trusted-ca-file",
     "tls-restriction-bypassed --client-crl-file",
   ]);
@@ -166,3 +165,18 @@ test("allowed names and the CRL restrict the dialed peers with or without mTLS",
     expect(peerTls.restrictions, line).toEqual({ cns: ["c"], hostnames: [], crlFile: "d" });
   }
 });
+
+test.each(["jwt,pub-key=a,sign-method=RS256", "jwt,sign-method=ES256,priv-key=,pub-key=priv-key=a"])(
+  "rejects --auth-token=%s, whose tokens come from another issuer",
+  (setting) => {
+    expect(() => config(`--auth-token=${setting}`)).toThrow("no token of another issuer");
+    expect(() => config(`--auth-token=${setting} --replace-etcd3=false`)).not.toThrow();
+  },
+);
+
+test.each(["simple", "jwt,pub-key=a,priv-key=b,sign-method=RS256", "jwt,priv-key=b,sign-method=HS256"])(
+  "ignores --auth-token=%s, with which programs log in for their tokens",
+  (setting) => {
+    expect(config(`--auth-token=${setting}`).warnings).toMatchObject([{ flag: "--auth-token" }]);
+  },
+);

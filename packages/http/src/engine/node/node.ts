@@ -23,12 +23,14 @@ import { Connections } from "./connections.ts";
 import type { Engine, Listener, ListenOptions } from "../engine.ts";
 import { errorPage, INTERNAL_ERROR, OVERLOADED, SERVER_OPTIONS } from "../error-pages.ts";
 import { HeadReservation } from "../head-reservation.ts";
+import { withLoopbackHosts } from "../host-check.ts";
 import { FREE_HEAD_BYTES, HEAD_SIZE_MAX_BYTES, LINGER_MS } from "../limits.ts";
 import { NodeRequest } from "./node-request.ts";
 import { writeStream, writeWhole } from "./node-response.ts";
 import { PendingRequests } from "./pending-requests.ts";
 import { discard, isStream, stopSource } from "../response-body.ts";
 import { parseTarget } from "../target.ts";
+import { withTlsDefaults } from "../tls-options.ts";
 
 const HTTP_OPTIONS: ServerOptions = {
   maxHeaderSize: HEAD_SIZE_MAX_BYTES,
@@ -43,11 +45,11 @@ export const listenNode: Engine<Required<Listener>> = async (handler, options) =
   const server =
     options.tls === null
       ? createHttpServer(HTTP_OPTIONS)
-      : createHttpsServer({ ...options.tls, ...HTTP_OPTIONS });
+      : createHttpsServer({ ...withTlsDefaults(options.tls), ...HTTP_OPTIONS });
   const requestScheduler = new RequestScheduler();
   requestScheduler.attach(server);
   const connections = new Connections();
-  const front = new NodeFront(handler, connections, options.logger);
+  const front = new NodeFront(withLoopbackHosts(handler, server, options), connections, options.logger);
   const pendingBySocket = new WeakMap<Socket, PendingRequests>();
   server.on(options.tls === null ? "connection" : "secureConnection", (socket: Socket) => {
     const state = connections.add(socket);
