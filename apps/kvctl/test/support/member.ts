@@ -74,7 +74,7 @@ export class TestMember {
     do await this.index();
     while (
       server.clusterVersion === null ||
-      (config.featureLevel > 0 && (await this.client.features()).level < config.featureLevel)
+      (await this.client.features()).level < (config.featureLevel ?? 0)
     );
     return this;
   }

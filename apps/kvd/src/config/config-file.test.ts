@@ -90,8 +90,13 @@ test.each([
   ["{ trusted-ca-file: ca.crt, client-cert-auth: false }", false, false],
   ["{ cert-file: a.crt }", false, false],
 ])("the section %s requires certificates: %s, and stops a start: %s", async (section, isRequired, stops) => {
+  const listeners = ["listen-client", "advertise-client", "listen-peer"].map(
+    (name) => `${name}-urls: https://127.0.0.1:1\n`,
+  );
   const { clientTls, peerTls, certAuthErrors } = configFrom(
-    await read(`client-transport-security: ${section}\npeer-transport-security: ${section}`),
+    await read(
+      `${listeners.join("")}client-transport-security: ${section}\npeer-transport-security: ${section}`,
+    ),
   );
 
   expect([clientTls.clientCertAuth, peerTls.clientCertAuth]).toStrictEqual([isRequired, isRequired]);

@@ -209,7 +209,10 @@ export function configFrom(flags: FlagSet): KvdConfig {
     clientCertUser: clientCertUserOf(flags, listenClientUrls),
     auditLog: auditLogOf(flags),
     peerTls,
-    certAuthErrors: { client: certAuthErrorOf(flags, ""), peer: certAuthErrorOf(flags, "peer-") },
+    certAuthErrors: {
+      client: certAuthErrorOf(flags, "", listenClientUrls),
+      peer: certAuthErrorOf(flags, "peer-", listenPeerUrls),
+    },
     httpEngine: flags.get("http-engine"),
     discovery: {
       url: flags.get("discovery"),

@@ -60,7 +60,7 @@ export async function restoreSwitch(flags: FlagSet): Promise<void> {
     flags.set(SWITCH, "true", `recorded in ${marker}`);
   } else if (flags.get(SWITCH) && flags.get("client-cert-auth") && !flags.isSet("client-cert-user")) {
     flags.warnings.push({
-      message: "after a takeover, certificates log in to kvctl and the console only with --client-cert-user",
+      message: "certificates log in to kvctl and the console only with --client-cert-user",
       code: "client-cert-user-ignored",
       flag: "--client-cert-auth",
     });

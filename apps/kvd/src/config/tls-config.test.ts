@@ -11,9 +11,16 @@ function config(...args: string[]): KvdConfig {
   return configFrom(flags);
 }
 
+const LISTENERS = ["listen-client-urls", "advertise-client-urls", "listen-peer-urls"].map(
+  (name) => `--${name}=https://127.0.0.1:1`,
+);
+
 /** Returns what the port of `prefix` does. In `line`, `%` stands for the prefix. */
-function outcomeOf(prefix: string, line: string): "error" | "mTLS" | "open" {
-  const { certAuthErrors, clientTls, peerTls } = config(...line.replaceAll("%", prefix).split(" "));
+function outcomeOf(prefix: string, line: string, listeners = LISTENERS): "error" | "mTLS" | "open" {
+  const { certAuthErrors, clientTls, peerTls } = config(
+    ...listeners,
+    ...line.replaceAll("%", prefix).split(" "),
+  );
   const [error, files] = prefix === "" ? [certAuthErrors.client, clientTls] : [certAuthErrors.peer, peerTls];
   if (error !== null) return "error";
   return requiresClientCert(files) ? "mTLS" : "open";
@@ -21,6 +28,14 @@ function outcomeOf(prefix: string, line: string): "error" | "mTLS" | "open" {
 
 const CA = "--%trusted-ca-file=ca";
 const [UNSET, ON, OFF] = ["", "--%client-cert-auth", "--%client-cert-auth=false"];
+
+test.each(["", "peer-"])(
+  "the port of %j does not pretend to require certificates on its default listeners",
+  (prefix) => {
+    const lines = [`${CA} ${ON}`, "--%ca-file=ca", `${CA} --replace-etcd3`, `${CA} ${OFF}`];
+    expect(lines.map((line) => outcomeOf(prefix, line, []))).toEqual(["error", "error", "error", "open"]);
+  },
+);
 
 test.each([
   ["", ["open", "error", "open"]],

@@ -71,7 +71,11 @@ function requiresCertificates(flags: FlagSet, prefix: FlagPrefix): boolean {
 }
 
 /** Returns the error if a port's settings leave open which callers it admits, or null. */
-export function certAuthErrorOf(flags: FlagSet, prefix: FlagPrefix): string | null {
+export function certAuthErrorOf(
+  flags: FlagSet,
+  prefix: FlagPrefix,
+  listenUrls: readonly string[],
+): string | null {
   const name = `${prefix}client-cert-auth` as const;
   const caNames = [`${prefix}trusted-ca-file`, `${prefix}ca-file`] as const;
   const ca = caNames.find((one) => flags.get(one) !== "");
@@ -81,8 +85,12 @@ export function certAuthErrorOf(flags: FlagSet, prefix: FlagPrefix): string | nu
   if (flags.isSet(name) && !flags.get(name)) return null;
   if (usesAutoTls(flags, prefix))
     return `--${prefix}auto-tls verifies no certificate; set --${prefix}cert-file for --${ca}, or --${name}=false${where}`;
-  if (requiresCertificates(flags, prefix) || flags.get(`${prefix}ca-file`) !== "") return null;
-  return `--${ca} requires --${name}=true, or --${name}=false to admit callers without a certificate${where}`;
+  if (!requiresCertificates(flags, prefix) && flags.get(`${prefix}ca-file`) === "")
+    return `--${ca} requires --${name}=true, or --${name}=false to admit callers without a certificate${where}`;
+  // An explicit http URL is allowed, because a running cluster adds TLS in steps.
+  const listen = prefix === "" ? "listen-client-urls" : "listen-peer-urls";
+  if (flags.isSet(listen) || listenUrls.some(isSecure)) return null;
+  return `--${ca} has no effect on the default http listeners; set --${listen} to an https URL${where}`;
 }
 
 /** Lists the flags that https listeners lack to require certificates as etcd 3 would, or returns "". */

@@ -1,7 +1,6 @@
 // Detects configurations that give clients more access than the operator may expect.
 
-import type { Check, EtcdServer, MemberState } from "@kv/server";
-import { takeoverOf } from "@kv/server/internal/grpc";
+import type { EtcdServer } from "@kv/server";
 import type { Logger } from "../log/logger.ts";
 import { isLoopback } from "../config/listen-url.ts";
 import type { KvdConfig } from "../config/config.ts";
@@ -32,19 +31,6 @@ export async function logRestoredAuthState(
       code: "restored-auth-disabled",
     });
   }
-}
-
-/** Warns if etcd's settings alone let certificates log in over HTTP, which in etcd 3 they do not. */
-export function certificateLoginCheck({
-  clientCertUser,
-}: Pick<KvdConfig, "clientCertUser">): Check<MemberState> {
-  return {
-    code: "client-cert-user-implied",
-    severity: "warn",
-    message: "unlike in etcd, certificates log in over HTTP; a proxy must not hold a user's certificate",
-    phase: "ready",
-    test: ({ server }) => (clientCertUser === "etcd3" && takeoverOf(server) === null ? {} : null),
-  };
 }
 
 /**

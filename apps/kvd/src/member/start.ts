@@ -5,7 +5,7 @@ import { setTimeout as delay } from "node:timers/promises";
 import type { HttpHandler } from "@kv/rafthttp/http";
 import { clientHandler, createServer, systemClock, type EtcdServer } from "@kv/server";
 import type { KvdConfig } from "../config/config.ts";
-import { certificateLoginCheck, logRestoredAuthState } from "../diagnostics/auth-warnings.ts";
+import { logRestoredAuthState } from "../diagnostics/auth-warnings.ts";
 import { peerUrlChecks } from "../diagnostics/peer-url-checks.ts";
 import { processChecks } from "../diagnostics/process-checks.ts";
 import {
@@ -96,11 +96,7 @@ function openServer(
   peerTls: Certificates,
   onWaiting: (peerHandler: HttpHandler) => void,
 ): Promise<EtcdServer> {
-  const checks = [
-    certificateLoginCheck(config),
-    ...processChecks(),
-    ...peerUrlChecks(config.listenPeerUrls, (url) => peerTls.isFor(url)),
-  ];
+  const checks = [...processChecks(), ...peerUrlChecks(config.listenPeerUrls, (url) => peerTls.isFor(url))];
   return createServer(
     { ...options, peerTls: peerTls.dial },
     { logger, programVersion: ownVersion(), auditLog: audit, onWaiting, checks },

@@ -82,7 +82,6 @@ describe.skipIf(ETCD_35 === "")("access after a takeover", { timeout: 300_000 },
     await restart(cluster);
 
     expect(await access()).toEqual(before);
-    expect(member.process.log).not.toContain("client-cert-user-implied");
     for (const path of ["/v2/keys/app/a", "/v2/auth/users", "/kv/backup"])
       expect((await send(member, cluster.root, `GET ${path}`)).text).toContain("--client-cert-user");
     await kvctl(cluster, AS_ROOT, "role", "add", "guest");

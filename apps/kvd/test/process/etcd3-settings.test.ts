@@ -217,7 +217,7 @@ describe.runIf(isInstalled("openssl", ["version"]))("--replace-etcd3", { timeout
       expect(await call(`${client}/health`, tls)).toBe("failed");
   });
 
-  test("makes a certificate name the user over gRPC, but not in the JSON API", async () => {
+  test("makes a certificate name the user over gRPC, but not over HTTP/1.1", async () => {
     const { client, start, root } = await newSetup("https");
     await using server = start("flags", MTLS);
     await expect.poll(() => call(`${client}/v3/kv/put`, root, { key: "YQ==" }), POLL).toMatch(/^200/);
@@ -237,7 +237,7 @@ describe.runIf(isInstalled("openssl", ["version"]))("--replace-etcd3", { timeout
     await once(session, "close");
     expect(chunks.join("")).toContain("root");
     await server.logged(/only with --client-cert-user.*code=client-cert-user-ignored/);
-    await server.logged(/code=client-cert-user-implied/);
+    expect(await call(`${client}/v2/auth/users`, root)).toMatch(/^401/);
   });
 
   test("dials peers with the peer client certificate", async () => {

@@ -8,6 +8,9 @@ const COMPACTED = /required revision has been compacted/;
 const RANGE = { key: "/alice/", range_end: "/alice0" };
 const LAST = "last-value";
 
+const decode = (text: string) => text.replaceAll(/"value":"(.*?)"/g, (_, value) => `"${atob(value)}"`);
+const shown = (values: string[], text = "") => values.filter((value) => text.includes(value));
+
 /** Reads a response until it has `end`, or to its end. */
 async function readUntil(
   v3: V3Client,
@@ -34,7 +37,6 @@ async function pastValues(v3: V3Client, user: string, from: number): Promise<Rec
     start_revision: from,
   };
   const watch = v3.requestOf("/watch", JSON.stringify({ create_request }), headers);
-  const decode = (text: string) => text.replaceAll(/"value":"(.*?)"/g, (_, value) => `"${atob(value)}"`);
   return {
     history: await get(`/kv/history/alice?recursive=true&from=${from}`, /"end"/),
     readable: await get(`/kv/history/?recursive=true&readable=true&from=${from}`, /"end"/),
@@ -52,7 +54,7 @@ test("after a Compact, only root's history has the values that were gone at its 
   const writes = fc.array(fc.record({ keys, isDelete: fc.boolean() }), { minLength: 1, maxLength: 6 });
   const { v3, root } = await V3Client.withUsers();
   let count = 0;
-  const property = fc.asyncProperty(writes, writes, fc.nat(), async (before, after, start) => {
+  const property = fc.property(writes, writes, fc.nat(), async (before, after, start) => {
     const written: string[] = [];
     const write = async (step: (typeof before)[number]): Promise<number> => {
       const success = step.keys.map((key) => {
@@ -77,7 +79,6 @@ test("after a Compact, only root's history has the values that were gone at its 
     await v3.post("/kv/deleterange", RANGE, root);
     await v3.post(COMPACT, { revision: v3.api.server.etcdIndex }, root);
 
-    const shown = (values: string[], text = "") => values.filter((value) => text.includes(value));
     const later = written.slice(oldCount);
     for (const [route, text] of Object.entries(ofAlice)) expect(shown(gone, text), route).toEqual([]);
     for (const route of ["history", "readable", "stream"])

@@ -51,10 +51,10 @@ test.each([
   ["own", "none", "grpc json v2 kv", "", ""],
   ["own", "v2", "grpc json v2 kv", "", ""],
   ["explicit", "v3", "grpc json v2 kv", "grpc", "grpc"],
-  ["implied", "none", "grpc v2 kv", "grpc", "grpc"],
+  ["implied", "none", "grpc", "grpc", "grpc"],
   ["implied", "v3", "grpc", "grpc", "grpc"],
   ["implied", "v2", "grpc", "grpc", "grpc"],
-  ["implied with v2", "none", "grpc v2 kv", "grpc", "grpc"],
+  ["implied with v2", "none", "grpc", "grpc", "grpc"],
   ["implied with v2", "v3", "grpc", "grpc", "grpc"],
   ["implied with v2", "v2", "grpc v2", "grpc v2", "grpc"],
 ] as const)(

@@ -66,7 +66,7 @@ export function certificateClaimOf(
     ? "request came through a proxy"
     : null;
   if (isEtcdV2) return claim(proxied);
-  if (!rules.isExplicit && (api !== "http" || takeover !== null)) return claim(NEEDS_FLAG);
+  if (!rules.isExplicit) return claim(NEEDS_FLAG);
   // Members hold such certificates, and a member's name may equal a user's.
   return claim(isServer === true ? "certificate is also valid for servers" : proxied);
 }

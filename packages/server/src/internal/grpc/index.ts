@@ -5,7 +5,6 @@
  * @module
  */
 
-export { takeoverOf } from "../../auth/accounts/takeover-record.ts";
 export { V3_VERSION } from "../../config/config.ts";
 export { clientVersionsOf } from "../../http/admin/version.ts";
 export { healthResponse, NO_LEADER } from "../../http/admin/health.ts";
