@@ -3,6 +3,7 @@
 import type { HttpHandler, HttpRequest, HttpResponse } from "@kv/rafthttp/http";
 import { onTestFinished } from "vitest";
 import { useCheapBcrypt } from "../cheap-bcrypt.ts";
+import { newRequest } from "../../../src/entries/v2/request.ts";
 import { localReads } from "../../../src/streams/read-body.ts";
 import { withAuditLog } from "../../../src/http/call/audit-log.ts";
 import { routeDepsOf, TestApi } from "./api.ts";
@@ -73,10 +74,10 @@ export class V3Client {
     if (status >= 300) throw new Error(`${line} failed: ${JSON.stringify(reply)}`);
   }
 
-  /** Replaces the patterns of a role. */
+  /** Replaces the patterns of a role, and keeps its users. */
   async setRole(role: string, read: readonly string[], write: readonly string[] = read): Promise<void> {
-    await this.admin(`DELETE /v2/auth/roles/${role}`);
-    await this.admin(`PUT /v2/auth/roles/${role}`, { role, permissions: { kv: { read, write } } });
+    const val = JSON.stringify({ role, permissions: { kv: { read, write } } });
+    await this.api.server.do({ ...newRequest("PUT", `/2/roles/${role}`), val });
   }
 }
 
