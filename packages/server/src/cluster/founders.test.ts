@@ -7,8 +7,10 @@ import { attributesJson, raftAttributesJson } from "./member.ts";
 const URLS = ["http://127.0.0.1:1"];
 const ATTRIBUTES = {
   unpublished: null,
-  founder: attributesJson("m", URLS, { isShortScale: true }),
-  "level 0": attributesJson("m", URLS, { isShortScale: true, keepsLevel: true }),
+  founder: attributesJson("m", URLS, { isShortScale: true, raisesLevel: true }),
+  "level 0": attributesJson("m", URLS, { isShortScale: true }),
+  // It publishes this at any level, and also if it has replaced etcd in place.
+  "kvd 1.5": '{"name":"m","clientURLs":["http://127.0.0.1:1"],"shortIndexScale":true}',
   etcd: attributesJson("m", URLS),
 };
 const KINDS = Object.keys(ATTRIBUTES) as (keyof typeof ATTRIBUTES)[];
@@ -26,7 +28,7 @@ test("a new cluster rises only if all its members are founders that request it, 
     }
     if (hasRemoved) put(`${REMOVED}/9`, "");
 
-    const isKept = hasRemoved || kinds.includes("etcd") || kinds.includes("level 0");
+    const isKept = hasRemoved || kinds.some((kind) => kind !== "founder" && kind !== "unpublished");
     const expected = isKept ? "keep" : kinds.slice(1).includes("unpublished") ? "pending" : "raise";
     expect(foundersGoal(store, parseNodeId("1")), `${kinds.join()} ${hasRemoved}`).toBe(expected);
   }

@@ -1,8 +1,8 @@
 // Decides whether a new cluster may rise to its initial feature level. etcd cannot open the data afterwards, so the
 // cluster stays at level 0 if it may ever have had an etcd member. The evidence is replicated, so any leader sees it:
 //
-// - etcd publishes its attributes without the `shortIndexScale` field that every kvd of a new cluster publishes.
-// - A kvd publishes `keepsLevel` if it did not create its data for a higher level, as when it replaces etcd in place.
+// - Every member must publish `raisesLevel`. A kvd omits it if it did not create its data for a higher level, as when it
+//   replaces etcd in place. etcd and kvd 1.5 never publish it.
 // - A removed member's attributes are gone, so any removal counts.
 
 import type { NodeId } from "@kv/raft";
@@ -20,10 +20,7 @@ export function foundersGoal(store: Store, self: NodeId): LevelGoal {
   for (const { id } of storedMembers(store)) {
     const json = store.peek(attributesPath(id));
     if (json === null) isPending ||= id !== self;
-    else {
-      const attributes = parseJsonObject(json);
-      if (attributes?.["shortIndexScale"] !== true || attributes["keepsLevel"] === true) return "keep";
-    }
+    else if (parseJsonObject(json)?.["raisesLevel"] !== true) return "keep";
   }
   return isPending ? "pending" : "raise";
 }

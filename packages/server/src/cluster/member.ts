@@ -77,20 +77,20 @@ export function raftAttributesJson(
 /** kv's additions to a member's attributes. etcd ignores them. */
 export interface AttributeMarks {
   readonly isShortScale?: boolean;
-  readonly keepsLevel?: boolean;
+  readonly raisesLevel?: boolean;
 }
 
 /** The value of `/0/members/<id>/attributes`; empty fields are left out. */
 export function attributesJson(
   name: string,
   clientUrls: readonly string[],
-  { isShortScale = false, keepsLevel = false }: AttributeMarks = {},
+  { isShortScale = false, raisesLevel = false }: AttributeMarks = {},
 ): string {
   const parts: string[] = [];
   if (name !== "") parts.push(`"name":${quoteJson(name)}`);
   if (clientUrls.length > 0) parts.push(`"clientURLs":${listJson(clientUrls)}`);
   if (isShortScale) parts.push('"shortIndexScale":true'); // see replication/recovery/index-floor.ts
-  if (isShortScale && keepsLevel) parts.push('"keepsLevel":true'); // see founders.ts
+  if (isShortScale && raisesLevel) parts.push('"raisesLevel":true'); // see founders.ts
   return `{${parts.join(",")}}`;
 }
 

@@ -203,7 +203,7 @@ export class BackgroundTasks {
       clientUrls: publishedUrls(config.advertiseClientUrls),
       marks: () => ({
         isShortScale: publishesShortScale(stack.store),
-        keepsLevel: stack.cluster.featureLevel === 0 && levelGoal() === "keep",
+        raisesLevel: stack.cluster.featureLevel === 0 && levelGoal() !== "keep",
       }),
       proposals: stack.proposals,
       logger,
