@@ -37,6 +37,20 @@ test.each(["", "peer-"])(
   },
 );
 
+/** Returns the flags for the default, http and https listeners of a port. */
+function choicesOf(port: string): string[] {
+  const names = port === "" ? ["listen-client-urls", "advertise-client-urls"] : ["listen-peer-urls"];
+  const given = (scheme: string) => names.map((name) => `--${name}=${scheme}://127.0.0.1:1`).join(" ");
+  return ["", given("http"), given("https")];
+}
+
+test.each(["", "peer-"])("the outcome for the port of %j depends only on its own listeners", (prefix) => {
+  for (const other of choicesOf(prefix === "" ? "peer-" : "")) {
+    const outcomes = choicesOf(prefix).map((own) => outcomeOf(prefix, `${CA} ${ON} ${own} ${other}`, []));
+    expect(outcomes, other).toEqual(["error", "mTLS", "mTLS"]);
+  }
+});
+
 test.each([
   ["", ["open", "error", "open"]],
   [CA, ["error", "mTLS", "open"]],

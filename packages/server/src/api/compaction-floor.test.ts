@@ -95,6 +95,36 @@ test("after a Compact, only root's history has the values that were gone at its 
   await fc.assert(property, { numRuns: 25 });
 });
 
+test("a past read obeys the floor in every position of a transaction", async () => {
+  const { v3, root, alice } = await V3Client.withUsers();
+  const key = "/alice/a";
+  const write = async (value: string) =>
+    Number((await v3.post("/kv/put", { key, value }, root))["header"].revision);
+  await write("hidden");
+  const floor = await write("visible");
+  await write(LAST);
+  await v3.post(COMPACT, { revision: floor }, root);
+  const current = { request_range: { key } };
+  const positions: ((success: object[]) => object[])[] = [
+    (success) => success,
+    (success) => [current, ...success],
+    (success) => [...success, current],
+    (success) => [{ request_txn: { success } }],
+    (failure) => [{ request_txn: { compare: [{ key, target: "VERSION", version: 0 }], failure } }],
+  ];
+
+  for (const outer of positions)
+    for (const inner of positions)
+      for (const range of [{ key }, RANGE]) {
+        const at = (revision: number) => outer(inner([{ request_range: { ...range, revision } }]));
+        const read = async (success: object[]) =>
+          decode(JSON.stringify(await v3.post("/kv/txn", { success }, alice)));
+        expect(await read(at(floor))).toContain("visible");
+        expect(await read(at(floor - 1))).toMatch(COMPACTED);
+        expect(await read([...at(floor - 1), put("/alice/b")])).toMatch(COMPACTED);
+      }
+});
+
 test("concurrent calls leave the floor at the highest revision, which only root may raise", async () => {
   const { v3, root, alice } = await V3Client.withUsers();
   const { server } = v3.api;
