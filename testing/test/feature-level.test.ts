@@ -21,7 +21,7 @@ async function withCluster(
     planEndMs: 0,
     startSpreadMs: 0,
     state: "new",
-    options: { ...options, electionMs: 500 },
+    options: { initialFeatureLevel: 0, ...options, electionMs: 500 },
   } as const;
   const cluster = new SimCluster(world, shape, null);
   cluster.operator.start(cluster.founders);
@@ -95,7 +95,7 @@ test.each([1, 2])(
 );
 
 test("a new cluster reaches its initial level", () =>
-  withCluster({ initialFeatureLevel: 3 }, async (cluster) => {
+  withCluster({ initialFeatureLevel: undefined }, async (cluster) => {
     expect(levels(cluster)).toEqual([3, 3, 3]);
   }));
 

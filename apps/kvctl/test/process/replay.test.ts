@@ -51,7 +51,11 @@ const files = await readdir(new URL("cli/", CONFORMANCE));
 const cases = replayer.loadCases(
   files.toSorted().map((file) => fileURLToPath(new URL(`cli/${file}`, CONFORMANCE))),
 );
-const servers = findServers();
+// The recordings are of an etcd 2 cluster.
+const servers = findServers().map((server) => ({
+  ...server,
+  args: server.kind === "kvd" ? [...server.args, "--initial-feature-level=0"] : server.args,
+}));
 
 test("loads all recorded cases", () => {
   expect(cases).toHaveLength(233);

@@ -56,7 +56,7 @@ describe.runIf(isInstalled("script", ["-qec", "true", "/dev/null"]))("on a termi
     const file = join(member.dir, "config.yaml");
     await writeFile(file, "color: green\n");
 
-    await screenOf(member, [alone(member)], BANNER, async (banner) => {
+    await screenOf(member, [alone(member), "--initial-feature-level=0"], BANNER, async (banner) => {
       expect(banner).toContain(`export ETCDCTL_ENDPOINTS=${member.clientUrl}`);
       const commands = [...banner.matchAll(/^ {2}kvctl (.*)/gm)].map(([, line = ""]) => line.split(" "));
       const [upgrade = [], apply = [], undo = []] = commands;
@@ -71,10 +71,10 @@ describe.runIf(isInstalled("script", ["-qec", "true", "/dev/null"]))("on a termi
     expect(await screenOf(member, [], /leads the cluster/)).not.toMatch(BANNER);
   });
 
-  test("the banner at feature level 3 does not suggest an upgrade", async () => {
+  test("by default, the banner does not suggest an upgrade", async () => {
     await using member = await newMember("a");
 
-    const screen = await screenOf(member, [alone(member), "--feature-level=3"], BANNER);
+    const screen = await screenOf(member, [alone(member)], BANNER);
 
     expect(screen).toContain("is ready at feature level 3");
     expect(screen).not.toContain("cluster upgrade");

@@ -102,8 +102,24 @@ test.each(expectedToPass)("$title", { timeout: CASE_TIMEOUT_MS }, async ({ title
   expect(await (slowRuns.get(title) ?? runAlone(recorded))).toEqual([]);
 });
 
+/** These cases rely on etcd 2's guest role with full access, which only level 0 creates. */
+const WITH_OPEN_GUEST = new Set([
+  "auth/guest-has-full-access-by-default",
+  "auth/guest-read-only",
+  "auth/empty-authorization-is-guest",
+  "auth/guest-root-directory-with-and-without-slash",
+]);
+
+test.each(expectedToPass.filter(({ title }) => WITH_OPEN_GUEST.has(title)))(
+  "$title denies the guest at level 3",
+  async ({ recorded }) => {
+    expect((await runAlone(recorded, listenKv, 3)).join()).toContain("got 401");
+  },
+);
+
 // By default, a quarter of the selected cases also run at level 3. CI runs all of them.
 const atLevel3 = expectedToPass
+  .filter(({ title }) => !WITH_OPEN_GUEST.has(title))
   .filter((_, index) => isWhole || index % 4 === 0)
   .map(({ title, recorded }) => ({ title: `${title} at level 3`, recorded }));
 
