@@ -56,7 +56,7 @@ const LANES = [
         graceMs: 20 * 60_000,
       },
       { name: "etcd-e2e", weight: 12, command: members("test:etcd"), graceMs: 20 * 60_000 },
-      { name: "soak", weight: 16, command: vitest("process/soak.test.ts") },
+      { name: "soak", weight: 16, command: vitest("process/soak.long.test.ts") },
       { name: "mutations", weight: 7, command: raft("test:mutations") },
       // The grace period exceeds the timeout of one case.
       {

@@ -15,7 +15,7 @@ const ALLOWED_SKIPS = [
     files: [
       "apps/kvd/test/etcd/operations.long.test.ts",
       "apps/kvd/test/etcd/operations.test.ts",
-      "apps/kvd/test/etcd/programs/etcdctl.test.ts",
+      "apps/kvd/test/etcd/programs/etcdctl.long.test.ts",
       "apps/kvd/test/etcd/programs/replace-etcd3.long.test.ts",
       "apps/kvd/test/etcd/replace-etcd3.long.test.ts",
       "apps/kvd/test/etcd/takeover-access.long.test.ts",

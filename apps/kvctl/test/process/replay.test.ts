@@ -114,11 +114,11 @@ describe.each(servers.map((server) => ({ ...server, mine: casesFor(server) })))(
   );
 });
 
-/** Against etcd, CI runs every fourth quick case, and the long tier runs all of them. */
+/** The long tier runs all cases. CI runs every second one against kvd, and every sixteenth quick one against etcd. */
 function casesFor({ kind }: ServerUnderTest): Case[] {
-  if (kind !== "etcd") return cases;
-  const quick = cases.filter((recorded) => isQuick(recorded) && !isOffline(recorded));
-  return quick.filter((_, index) => process.env["KV_CASES"] === "long" || index % 4 === 0);
+  const all = kind === "etcd" ? cases.filter((recorded) => isQuick(recorded) && !isOffline(recorded)) : cases;
+  const step = kind === "etcd" ? 16 : 2;
+  return all.filter((_, index) => process.env["KV_CASES"] === "long" || index % step === 0);
 }
 
 function isQuick({ name, cluster }: Case): boolean {

@@ -77,7 +77,7 @@ test.each([
   ["", "--peer-trusted-ca-file", "tls-cert-auth-unclear"],
   ["--proxy=on", "--trusted-ca-file", "tls-cert-auth-unclear"],
   ["--gateway=http://127.0.0.1:1", "--trusted-ca-file", "tls-cert-auth-unclear"],
-  // A proxy has no peer port, so it goes on to read the CA that verifies the members.
+  // A proxy has no peer port, so it continues, and reads the CA that verifies the members.
   ["--proxy=on", "--peer-trusted-ca-file", "tls-file-unreadable"],
 ])("the validation of %j with only %s fails with %s", async (mode, flag, code) => {
   const settings = config(mode, `${flag}=missing.crt`, "--data-dir=missing.etcd");

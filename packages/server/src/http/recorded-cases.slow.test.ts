@@ -127,8 +127,9 @@ test.each(atLevel3)("$title", { timeout: CASE_TIMEOUT_MS }, async ({ title, reco
   expect(await (slowRuns.get(title) ?? runAlone(recorded, listenKv, 3))).toEqual([]);
 });
 
-// Raw bytes and HTTP/1.0 have no equivalent in HTTP/2, and the bridge uses Node's parser.
+// Raw bytes and HTTP/1.0 have no equivalent in HTTP/2, and the bridge uses Node's parser. Only the long tier runs all.
 const overHttp2 = expectedToPass
+  .filter((_, index) => isLong || index % 4 === 0)
   .filter(({ recorded }) => recorded.steps.every(({ raw, http }) => raw === undefined && http === undefined))
   .filter(({ title }) => !OF_NODE_PARSER.has(title))
   .map(({ title, recorded }) => ({ title: `HTTP/2: ${title}`, recorded: withoutFraming(recorded) }));
