@@ -18,6 +18,8 @@ export interface Folders {
   readonly scratch: string;
   /** Receives each test's output. */
   readonly logs: string;
+  /** The version that the `etcd` in `programs` reports, or "" if it is that of the tests. */
+  readonly serverVersion: string;
 }
 
 /** Returns the names of all top-level tests. */
@@ -47,6 +49,7 @@ export async function runTest(name: string, folders: Folders, timeoutSeconds: nu
   const env = {
     PATH: process.env["PATH"],
     TMPDIR: home,
+    SERVER_VERSION: folders.serverVersion,
     EXPECT_DEBUG: "1", // adds the output of the servers and of etcdctl
     NODE_COMPILE_CACHE: join(folders.scratch, "compile-cache"),
   };

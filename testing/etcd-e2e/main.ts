@@ -13,6 +13,7 @@ import { parseArgs } from "node:util";
 import { reportCoverage } from "../support/time-budget.mjs";
 import { maybeBuild } from "./build.ts";
 import { expectedFailureOf, TEST_COUNT } from "./expectations.ts";
+import { V3_VERSION } from "../../packages/server/src/config/config.ts";
 import { listTests, runTest, type Folders } from "./go-test.ts";
 import { checkNamespace } from "./namespace.ts";
 import { installPrograms } from "./programs.ts";
@@ -51,7 +52,12 @@ function selectTests(names: readonly string[]): readonly string[] {
 
 async function runTests(names: readonly string[]): Promise<TestResult[]> {
   const scratch = mkdtempSync(join(tmpdir(), "kv-e2e-"));
-  const folders = { scratch, logs, programs: join(scratch, "bin") };
+  const folders = {
+    scratch,
+    logs,
+    programs: join(scratch, "bin"),
+    serverVersion: etcd === null ? V3_VERSION : "",
+  };
   mkdirSync(logs, { recursive: true });
   installPrograms(folders.programs, etcd);
 

@@ -165,7 +165,7 @@ function createAuth(server: Server, deps: Deps): Pick<ClientPort, "authStore" | 
     logger.warn("native bcrypt is not installed", { code: "bcrypt-fallback", reason }),
   );
   const passwords = new Passwords(bcrypt);
-  const authStore = new AuthStore(server, passwords);
+  const authStore = new AuthStore(server, passwords, deps.certificateRules?.enablesV2);
   const authorizer = new Authorizer(
     authStore,
     passwords,

@@ -49,5 +49,7 @@ export interface Bootstrapped extends StartPlan {
 
 /** Whether a member takes part in its new cluster only once all founders have started. */
 export function waitsForFounders(config: ServerConfig, { founding, firstStart }: Bootstrapped): boolean {
-  return config.initialClusterState === undefined && founding === "new" && firstStart !== undefined;
+  // In etcd 3's settings, an unset state means `new`.
+  const isUnset = config.initialClusterState === undefined && config.replaceEtcd3 !== true;
+  return isUnset && founding === "new" && firstStart !== undefined;
 }

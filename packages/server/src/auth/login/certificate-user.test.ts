@@ -54,7 +54,7 @@ test.each([
   ["implied", "none", "grpc", "grpc", "grpc"],
   ["implied", "v3", "grpc", "grpc", "grpc"],
   ["implied", "v2", "grpc", "grpc", "grpc"],
-  ["implied with v2", "none", "grpc", "grpc", "grpc"],
+  ["implied with v2", "none", "grpc v2", "grpc v2", "grpc"],
   ["implied with v2", "v3", "grpc", "grpc", "grpc"],
   ["implied with v2", "v2", "grpc v2", "grpc v2", "grpc"],
 ] as const)(

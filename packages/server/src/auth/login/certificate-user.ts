@@ -54,7 +54,7 @@ export function certificateClaimOf(
     return { name: lastCommonName ?? "", ignoredBecause: null, isBinding: true };
 
   const isEtcdV2 =
-    rules.enablesV2 && takeover?.hadV2Users === true && request.path?.startsWith("/v2/") === true;
+    rules.enablesV2 && takeover?.hadV2Users !== false && request.path?.startsWith("/v2/") === true;
   const name = isEtcdV2 ? lastCommonName : commonName;
   if (name === undefined) return null;
   const claim = (ignoredBecause: string | null): CertificateClaim => ({

@@ -69,6 +69,7 @@ export interface GuardedPaths {
 export class AuthStore extends AuthRecords {
   readonly #server: Server;
   readonly #passwords: Passwords;
+  readonly #servesEtcdV2: boolean;
   /** Whether the directories are known to exist. etcd tries to create them once per start. */
   #hasDirectories = false;
   /** The store index at which the enabled flag was last read. */
@@ -77,8 +78,10 @@ export class AuthStore extends AuthRecords {
   #reloadCount = 0;
   #isSwitchedOn = false;
 
-  constructor(server: Server, passwords: Passwords) {
+  /** `servesEtcdV2` is true if etcd 3's settings ask for its v2 API, which keeps etcd 2's guest role. */
+  constructor(server: Server, passwords: Passwords, servesEtcdV2: boolean = false) {
     super(server);
+    this.#servesEtcdV2 = servesEtcdV2;
     this.#server = server;
     this.#passwords = passwords;
   }
@@ -174,8 +177,8 @@ export class AuthStore extends AuthRecords {
   }
 
   /**
-   * Enables auth. Guests keep only what an operator has granted them. At feature level 0, a missing guest role is
-   * created with full access instead, as in etcd 2.
+   * Enables auth. Guests keep only what an operator has granted them. At feature level 0 and in etcd's v2 API, a missing
+   * guest role is created with full access instead, as in etcd 2.
    *
    * @throws {AuthError}
    */
@@ -186,7 +189,7 @@ export class AuthStore extends AuthRecords {
     if (this.user(ROOT_USER_NAME) === null) {
       throw new AuthError("E_AUTH_CONFLICT", "No root user available, please create one");
     }
-    const isEtcd2 = this.#server.featureLevel === 0;
+    const isEtcd2 = this.#server.featureLevel === 0 || this.#servesEtcdV2;
     const guest = isEtcd2 ? OPEN_GUEST_ROLE : emptyRole(GUEST_ROLE_NAME);
     if (!isEtcd2) await this.#maybeReplaceLeftoverGuest(guest);
     if (this.role(GUEST_ROLE_NAME) === null && this.takeover === null) await this.createRole(guest);

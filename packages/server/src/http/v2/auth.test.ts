@@ -6,6 +6,7 @@ import { checkedHandler } from "../../../test/support/http/leak-check.ts";
 import { fakeProcess } from "../../../test/support/http/fake-process.ts";
 import { bodyOf, fakeRequest, headerOf } from "../../../test/support/http/fake-request.ts";
 import { MemoryServer } from "../../../test/support/http/memory-server.ts";
+import { startedServer } from "../../../test/support/http/started-server.ts";
 import { silentLogger } from "../../../../http/test/support/silent-logger.ts";
 
 const DENIED = '{"message":"Insufficient credentials"}';
@@ -302,3 +303,19 @@ test.each([
   expect(body).toHaveBeenCalledOnce();
   expect([response.status, await bodyOf(response)]).toEqual([401, DENIED]);
 });
+
+test.each([
+  [false, 401],
+  [true, 201],
+])(
+  "at level 3 with etcd's v2 API %s, a guest's write gets %i after PUT /v2/auth/enable",
+  async (enablesV2, status) => {
+    await using member = await startedServer(3);
+    const certificateRules = { isExplicit: false, replacesEtcd3: true, enablesV2 };
+    handler = checkedHandler(member, { logger: silentLogger, certificateRules });
+
+    await enable();
+
+    expect((await send("PUT", "/v2/keys/a")).status).toBe(status);
+  },
+);
