@@ -87,7 +87,15 @@ describe.skipIf(ETCD_35 === "")("a takeover of three members", { timeout: 300_00
     await using cluster = await Etcd3Cluster.start(3, {
       flagsOf: () => [
         "--peer-cert-allowed-hostname=other.test,127.0.0.1",
-        ...(isAuto ? ["--auto-tls", "--cert-file=", "--key-file=", "--self-signed-cert-validity=2"] : []),
+        ...(isAuto
+          ? [
+              "--auto-tls",
+              "--cert-file=",
+              "--key-file=",
+              "--client-cert-auth=false",
+              "--self-signed-cert-validity=2",
+            ]
+          : []),
       ],
     });
     const { members, dir } = cluster;
@@ -122,7 +130,12 @@ describe.skipIf(ETCD_35 === "")("a takeover of three members", { timeout: 300_00
 
   test("keeps the peers' auto-TLS", async () => {
     await using cluster = await Etcd3Cluster.start(3, {
-      flagsOf: () => ["--peer-auto-tls", "--peer-cert-file=", "--peer-key-file="],
+      flagsOf: () => [
+        "--peer-auto-tls",
+        "--peer-cert-file=",
+        "--peer-key-file=",
+        "--peer-client-cert-auth=false",
+      ],
     });
     await cluster.etcdctl("put a etcd");
 
