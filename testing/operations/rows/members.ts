@@ -2,7 +2,7 @@
 // and failures.
 
 import assert from "node:assert/strict";
-import { mkdtemp, rm } from "node:fs/promises";
+import { mkdtemp, readFile, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import process from "node:process";
@@ -171,6 +171,9 @@ export async function addToEtcd(
 /** Upgrades a cluster of the previous release, rolls its leader back, and upgrades that member again. */
 async function upgrade(run: Run, level: 2 | 3): Promise<void> {
   const { version } = PREVIOUS_RELEASE;
+  // This build reports the previous release's version until the next release raises it.
+  const manifest = await readFile(join(import.meta.dirname, "../../../apps/kvd/package.json"), "utf8");
+  const isSameVersion = manifest.includes(`"version": "${version}"`);
   await using stack = new AsyncDisposableStack();
   const dir = await mkdtemp(join(tmpdir(), "kv-release-"));
   stack.defer(() => rm(dir, { recursive: true, force: true }));
@@ -186,6 +189,11 @@ async function upgrade(run: Run, level: 2 | 3): Promise<void> {
     await cluster.healthy();
     await run.progress();
     const count = (await run.kvctl("cluster", "status")).split(` ${version}`).length - 1;
-    assert.equal(count, release === undefined ? 0 : 1, `the members that run ${version}`);
+    const rolledBack = release === undefined ? 0 : 1;
+    assert.equal(
+      count,
+      isSameVersion ? cluster.members.length : rolledBack,
+      `the members that run ${version}`,
+    );
   }
 }
