@@ -6,7 +6,7 @@
 // messages are sent only in the response to a request that carried it.
 
 /** The highest feature level whose entries this release applies. */
-const MAX_FEATURE_LEVEL = 3;
+const MAX_FEATURE_LEVEL = 4;
 
 /** The header name, in lower case. Its value is a capability level; each level includes the lower ones. */
 export const CAPABILITY_HEADER = "x-kv-raft";

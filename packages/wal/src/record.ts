@@ -50,7 +50,7 @@ export function decodeMetadata(data: Uint8Array): WalMetadata | null {
 }
 
 /** The newest data format that this release reads. Format 1 is etcd's, and has no format record. */
-export const MAX_FORMAT = 4;
+export const MAX_FORMAT = 5;
 
 /** Encodes the data of a format record. */
 export function encodeFormat(format: number): Uint8Array {

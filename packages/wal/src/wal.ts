@@ -230,7 +230,7 @@ export class Wal implements AsyncDisposable {
    * Durably and permanently marks the WAL with a data format, which etcd and releases that predate the format
    * reject. Call it before saving entries that those programs would misread. Idempotent.
    */
-  raiseFormat(format: 2 | 3 | 4): Promise<void> {
+  raiseFormat(format: 2 | 3 | 4 | 5): Promise<void> {
     return this.#operations.run(async () => {
       const writer = this.#writerOrThrow();
       if (writer.format >= format) return;

@@ -2,17 +2,15 @@
 
 import { EtcdErrorCode } from "@kv/client";
 import { isCode } from "@kv/client/internal";
-import { MAX_FEATURE_LEVEL } from "@kv/server/internal";
+import { MAX_FEATURE_LEVEL, selectedLevel } from "@kv/server/internal";
 import { argumentError, KvctlError } from "../errors/kvctl-error.ts";
 import type { Call } from "../cli/command.ts";
 
-const CONSEQUENCE = "This cannot be undone: etcd can no longer join or open the data.";
-
 /** Runs `kvctl cluster upgrade`. */
 export async function upgradeCluster(call: Call): Promise<void> {
-  const wanted = MAX_FEATURE_LEVEL;
-  const setting = call.flags.integer("level") ?? wanted;
-  if (setting < 1 || setting > wanted) throw argumentError("--level must be 1, 2 or 3");
+  const setting = call.flags.integer("level") ?? MAX_FEATURE_LEVEL;
+  if (setting < 1 || setting > MAX_FEATURE_LEVEL) throw argumentError("--level must be 1, 2, 3 or 4");
+  const wanted = selectedLevel(setting);
   const { level, endpoint } = await currentLevel(call);
   if (level >= wanted) return call.printer.line(`The cluster is already at feature level ${level}`);
   if (!call.flags.has("yes")) await confirmUpgrade(call, endpoint, wanted);
@@ -41,8 +39,10 @@ async function currentLevel(call: Call): Promise<{ level: number; endpoint: stri
 
 /** Shows the endpoint, because a stale environment variable may point to another cluster. */
 async function confirmUpgrade({ confirm }: Call, endpoint: string, level: number): Promise<void> {
+  const lockedOut = level === MAX_FEATURE_LEVEL ? "etcd and kvd 1.5" : "etcd";
+  const consequence = `This cannot be undone: ${lockedOut} can no longer join or open the data.`;
   const prompt = confirm();
-  if (prompt === null) throw new KvctlError("E_ARGUMENT", `${CONSEQUENCE} Confirm with --yes.`);
-  if (!(await prompt(`${CONSEQUENCE}\nRaise the cluster at ${endpoint} to feature level ${level}? [y/N] `)))
+  if (prompt === null) throw new KvctlError("E_ARGUMENT", `${consequence} Confirm with --yes.`);
+  if (!(await prompt(`${consequence}\nRaise the cluster at ${endpoint} to feature level ${level}? [y/N] `)))
     throw new KvctlError("E_ARGUMENT", "The feature level was not raised");
 }

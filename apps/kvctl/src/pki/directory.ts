@@ -35,7 +35,7 @@ export async function initCluster(call: Call): Promise<void> {
   if (clientPort === peerPort) throw argumentError("--client-port and --peer-port must differ");
   const dataDir = call.flags.text("data-dir") ?? "data";
   if (dataDir === "") throw argumentError("--data-dir must not be empty");
-  positiveFlag(call, "level", MAX_FEATURE_LEVEL); // each valid value means 3
+  positiveFlag(call, "level", MAX_FEATURE_LEVEL); // each valid value means 4
   const initialCluster = members.map((member) => `${member.name}=${urlOf(member, peerPort)}`);
   const settings = { token: randomUUID(), initialCluster, clientPort, peerPort, dataDir };
   const endpoints = members.map((member) => urlOf(member, clientPort));

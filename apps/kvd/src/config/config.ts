@@ -3,7 +3,7 @@
 
 import { UrlError } from "@kv/server";
 import { parseInitialCluster } from "@kv/server/internal/member";
-import { initialLevelOf, selectedLevel } from "@kv/server/internal";
+import { initialLevelOf, selectedLevel, type SelectedLevel } from "@kv/server/internal";
 import type { Logger, ServerConfig } from "@kv/server";
 import { KvdError, verifyError } from "../errors.ts";
 import { autoTlsWarnings } from "./auto-tls-config.ts";
@@ -328,7 +328,7 @@ function mayBecomeProxy(flags: FlagSet): boolean {
   return flags.isSet("discovery") && flags.get("discovery-fallback") === "proxy";
 }
 
-function levelOf(flags: FlagSet, name: "feature-level" | "initial-feature-level"): 0 | 3 | undefined {
+function levelOf(flags: FlagSet, name: "feature-level" | "initial-feature-level"): SelectedLevel | undefined {
   if (!flags.isSet(name)) return undefined;
   const level = selectedLevel(Number(flags.get(name)));
   if (level > 0 && flags.get("etcd3-peers"))

@@ -152,12 +152,12 @@ const TABLE = {
   "feature-level": clustering(
     word(FEATURE_LEVELS.map(String)),
     "0",
-    "3 permanently raises existing data; 1 and 2 mean 3; 0 creates a cluster at level 0; if unset, only a new cluster gets 3",
+    "3 or 4 permanently raises existing data; 1 and 2 mean 3; 0 creates a cluster at level 0; if unset, existing data keeps its level",
   ),
   "initial-feature-level": clustering(
     word(FEATURE_LEVELS.map(String)),
-    "3",
-    "feature level of a new cluster; 0 is compatible with etcd 2; if unset, it follows --feature-level",
+    "4",
+    "feature level of a new cluster; 0 is compatible with etcd 2; 1 to 3 mean 4; if unset, it follows --feature-level",
   ),
   "replace-etcd3": clustering(
     boolean,

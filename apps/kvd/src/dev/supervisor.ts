@@ -12,7 +12,7 @@ import { etcdVariables } from "../config/environment.ts";
 import type { FlagSet } from "../config/flag-set.ts";
 import { addressOf } from "../config/listen-url.ts";
 import { KvdError } from "../errors.ts";
-import { isHangupIgnored, MAX_FEATURE_LEVEL, selectedLevel } from "@kv/server/internal";
+import { isHangupIgnored, MAX_FEATURE_LEVEL } from "@kv/server/internal";
 import { ignoreSignals } from "../process/signals.ts";
 import { DEV_DIR_VARIABLE, memberReport, removeDevDir } from "./channel.ts";
 import type { MemberReport } from "./channel.ts";
@@ -135,9 +135,8 @@ class DevCluster {
   /** Prints the endpoints once every member serves requests at the requested feature level. */
   #maybePrintBanner(): void {
     const members = this.#members;
-    const level = this.#flags.isSet("feature-level")
-      ? selectedLevel(Number(this.#flags.get("feature-level")))
-      : MAX_FEATURE_LEVEL;
+    const level =
+      this.#flags.isSet("feature-level") && this.#flags.get("feature-level") === "0" ? 0 : MAX_FEATURE_LEVEL;
     if (!members.every(({ report }) => isServingAt(report, level))) return;
     const leader = members.find(({ report }) => report?.leader === report?.member);
     if (leader === undefined) return;

@@ -57,8 +57,8 @@ export interface TestServer extends AsyncDisposable {
  */
 export async function startTestServer(
   options: {
-    /** Level 0 rejects leases and transactions that write. The values 1 and 2 mean 3. Default: 3. */
-    readonly featureLevel?: 0 | 1 | 2 | 3;
+    /** Level 0 rejects leases and transactions that write. Every other value means 4. Default: 4. */
+    readonly featureLevel?: 0 | 1 | 2 | 3 | 4;
   } = {},
 ): Promise<TestServer> {
   const clock = new RunningClock();
@@ -73,7 +73,7 @@ export async function startTestServer(
   const config = {
     name: "test",
     advertiseClientUrls: [listener.url],
-    featureLevel: options.featureLevel ?? 3,
+    featureLevel: options.featureLevel ?? 4,
   };
   const server = createMemoryServer(config, { logger: SILENT, clock });
   started.resolve(clientHandler(server, { logger: SILENT, now: () => clock.unixNanos() }));

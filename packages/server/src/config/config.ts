@@ -4,7 +4,13 @@
 import type { Store } from "@kv/store";
 import type { PeerNetwork, PeerTlsSource } from "@kv/rafthttp";
 import type { FetchOptions } from "@kv/rafthttp/internal";
-import { FEATURE_LEVELS, MAX_FEATURE_LEVEL, selectedLevel } from "./feature-level.ts";
+import {
+  BASE_LEVEL,
+  FEATURE_LEVELS,
+  MAX_FEATURE_LEVEL,
+  selectedLevel,
+  type SelectedLevel,
+} from "./feature-level.ts";
 
 /** The default peer URLs. A single member needs no peer listener. */
 export const NO_PEER_URLS: readonly string[] = ["http://127.0.0.1:0"];
@@ -106,12 +112,12 @@ export interface ServerConfig {
    * connected and supports it. Raising the level cannot be undone, and etcd reads only level 0's data.
    * The values 1 and 2 mean 3. By default, and with 0, existing data keeps its level.
    */
-  readonly featureLevel?: 0 | 1 | 2 | 3 | undefined;
+  readonly featureLevel?: 0 | 1 | 2 | 3 | 4 | undefined;
   /**
-   * The feature level of a cluster that this member creates. 0 creates a cluster that etcd 2 can join. Default:
-   * `featureLevel` if that is set, 0 with `etcd3Peers`, and otherwise 3.
+   * The feature level of a cluster that this member creates. 0 creates a cluster that etcd 2 can join, and every other
+   * value means 4. Default: `featureLevel` if that is set, 0 with `etcd3Peers`, and otherwise 4.
    */
-  readonly initialFeatureLevel?: 0 | 1 | 2 | 3 | undefined;
+  readonly initialFeatureLevel?: 0 | 1 | 2 | 3 | 4 | undefined;
   /** @internal Raises the operations in a v3 transaction, up to a ceiling. Default: 128. */
   readonly maxTxnOps?: number | undefined;
   /** @internal Raises the size of a v3 request, up to a ceiling. Default: 1.5 MiB. */
@@ -252,10 +258,12 @@ export function withDefaults({
 /** Returns the feature level of a cluster that a member with these settings creates. */
 export function initialLevelOf(
   config: Pick<ServerConfig, "featureLevel" | "initialFeatureLevel" | "etcd3Peers" | "replaceEtcd3">,
-): 0 | 3 {
+): SelectedLevel {
   const { featureLevel, initialFeatureLevel, etcd3Peers, replaceEtcd3 } = config;
-  if (featureLevel || replaceEtcd3) return 3;
-  return selectedLevel(initialFeatureLevel ?? featureLevel ?? (etcd3Peers ? 0 : MAX_FEATURE_LEVEL));
+  const setting = initialFeatureLevel ?? featureLevel ?? (etcd3Peers ? 0 : MAX_FEATURE_LEVEL);
+  if (setting > 0) return MAX_FEATURE_LEVEL;
+  if (featureLevel) return selectedLevel(featureLevel);
+  return replaceEtcd3 ? BASE_LEVEL : 0;
 }
 
 function check(isUsable: boolean, rule: string): void {

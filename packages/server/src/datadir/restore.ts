@@ -16,7 +16,8 @@ import type { Member } from "../api/server-api.ts";
 import { systemClock, type Clock } from "../runtime/clock.ts";
 import { newStore } from "../cluster/cluster.ts";
 import { TOKEN_KEY_PATH } from "../entries/auth-paths.ts";
-import { levelInfo, MAX_FEATURE_LEVEL } from "../config/feature-level.ts";
+import { BASE_LEVEL, levelInfo, MAX_FEATURE_LEVEL, selectedLevel } from "../config/feature-level.ts";
+import { UPGRADE_COMMAND } from "../errors/upgrade-advice.ts";
 import { clusterId, memberId, newMember } from "../cluster/member.ts";
 import { NO_PEER_URLS } from "../config/config.ts";
 import { compareBytewise, parseInitialCluster, UrlError } from "../cluster/urls.ts";
@@ -137,17 +138,18 @@ export async function restoreState(
 
   const { store, header, sha256, keepsLeases } = await load(pause);
   // etcd's own data has no level yet. Every member that is restored from it gets the same default.
-  const maxLevel = header.time === NO_TIME ? MAX_FEATURE_LEVEL : header.level;
+  const maxLevel = header.time === NO_TIME ? BASE_LEVEL : header.level;
   const { level: setting = maxLevel } = options;
   if (header.level > MAX_FEATURE_LEVEL)
     throw new BackupError("E_FORMAT", "the backup requires a newer kvctl");
   if (!Number.isInteger(setting) || setting < 0 || setting > MAX_FEATURE_LEVEL)
-    throw invalidOption("the level must be 0 or 3");
+    throw invalidOption("the level must be 0, 3 or 4");
   if (setting > 0 && maxLevel === 0) throw invalidOption("a backup of level 0 restores only at level 0");
+  if (selectedLevel(setting) > selectedLevel(maxLevel))
+    throw invalidOption(`the backup restores at most at level ${BASE_LEVEL}: then run ${UPGRADE_COMMAND}`);
   // Level 1 or 2 of a backup rises at the first start, so that every release restores the same state with the same IDs.
-  const level = setting === 0 ? 0 : maxLevel;
-  if (keepsLeases && level === 0)
-    throw invalidOption(`a snapshot of etcd 3 requires level ${MAX_FEATURE_LEVEL}`);
+  const level = Math.min(selectedLevel(setting), maxLevel);
+  if (keepsLeases && level === 0) throw invalidOption(`a snapshot of etcd 3 requires level ${BASE_LEVEL}`);
 
   const hasFloor = level > 0 && options.bumpIndex === undefined;
   const isSingle = planned.members.length === 1;

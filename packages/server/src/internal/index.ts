@@ -5,7 +5,13 @@
  * @module
  */
 
-export { FEATURE_LEVELS, MAX_FEATURE_LEVEL, selectedLevel } from "../config/feature-level.ts";
+export {
+  BASE_LEVEL,
+  FEATURE_LEVELS,
+  MAX_FEATURE_LEVEL,
+  selectedLevel,
+  type SelectedLevel,
+} from "../config/feature-level.ts";
 export { initialLevelOf } from "../config/config.ts";
 export { UPGRADE_COMMAND } from "../errors/upgrade-advice.ts";
 export { addressOf } from "../http/kv/address.ts";

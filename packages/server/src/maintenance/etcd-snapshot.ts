@@ -9,7 +9,7 @@ import { measureBolt, writeBolt } from "../backend/bolt-writer.ts";
 import { readDatabase, UnsupportedDatabaseError } from "../backend/database-reader.ts";
 import { surveyDatabase, type Survey } from "../backend/database-survey.ts";
 import type { DatabaseWriter } from "../backend/database-writer.ts";
-import { MAX_FEATURE_LEVEL } from "../config/feature-level.ts";
+import { BASE_LEVEL } from "../config/feature-level.ts";
 import { runSliced, withoutPauses } from "../scheduling/time-slicing.ts";
 import { BackupError, checkedHeader, NO_TIME, type LoadedBackup } from "./backup-format.ts";
 
@@ -63,7 +63,7 @@ export function surveyEtcdSnapshot(
   return withBackupErrors(() => {
     const sha256 = verifiedChecksum(file);
     const memoryBytes = budgetBytes / 2;
-    const options = { v2: null, level: MAX_FEATURE_LEVEL, memoryBytes };
+    const options = { v2: null, level: BASE_LEVEL, memoryBytes };
     const survey = readBolt(file, (open) => withoutPauses(surveyDatabase(open, options)));
     const fits = survey.neededBytes <= budgetBytes;
     return { survey, snapshot: fits ? { ...loadDatabase(file, memoryBytes), sha256 } : null };

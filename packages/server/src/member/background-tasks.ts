@@ -15,6 +15,7 @@ import {
   VERSION_CHECK_INTERVAL_MS,
 } from "../config/config.ts";
 import type { ServerConfig } from "../config/config.ts";
+import { BASE_LEVEL, MAX_FEATURE_LEVEL, type SelectedLevel } from "../config/feature-level.ts";
 import type { HealthMonitor } from "../diagnostics/health-monitor.ts";
 import type { FileReach } from "../maintenance/file-reach.ts";
 import type { MemberMaintenance } from "../maintenance/maintenance.ts";
@@ -88,7 +89,7 @@ export class BackgroundTasks {
       logger,
       isLeader: () => stack.leadership.isOwn,
       fetchServerVersion: (member) => this.#serverVersionOf(member),
-      wantsUpgrade: () => deps.levelGoal() === "raise",
+      levelGoal: deps.levelGoal,
       maxFeatureLevel: (id) => stack.transport.maxFeatureLevel(id),
     });
     const now = (): number => clock.now();
@@ -142,8 +143,15 @@ export class BackgroundTasks {
   }
 
   /** See `VersionMonitor.raiseFeatureLevel`. */
-  raiseFeatureLevel(): Promise<void> {
-    return this.#monitor.raiseFeatureLevel(this.#deps.stack.store.index);
+  raiseFeatureLevel(level: SelectedLevel): Promise<void> {
+    return this.#monitor.raiseFeatureLevel(level, this.#deps.stack.store.index);
+  }
+
+  /** Raises the cluster to level 3, or to the initial level if it is new. Does nothing from level 3 on. */
+  raiseToKvMode(): Promise<void> {
+    const { stack, levelGoal } = this.#deps;
+    const isDue = stack.cluster.featureLevel === 0 && levelGoal() === MAX_FEATURE_LEVEL;
+    return this.raiseFeatureLevel(isDue ? MAX_FEATURE_LEVEL : BASE_LEVEL);
   }
 
   stop(): void {
@@ -170,8 +178,7 @@ export class BackgroundTasks {
   /** Whether this member has created the cluster for a higher level, and all the other founders have started. */
   #isInitialLevelDue(): boolean {
     const { config, started, stack, levelGoal } = this.#deps;
-    if (started.founding === undefined || stack.cluster.featureLevel > 0 || levelGoal() === "keep")
-      return false;
+    if (started.founding === undefined || stack.cluster.featureLevel > 0 || levelGoal() === 0) return false;
     return started.founding === "auto" || waitsForFounders(config, started) || this.#monitor.isUnobstructed;
   }
 
@@ -203,7 +210,7 @@ export class BackgroundTasks {
       clientUrls: publishedUrls(config.advertiseClientUrls),
       marks: () => ({
         isShortScale: publishesShortScale(stack.store),
-        raisesLevel: stack.cluster.featureLevel === 0 && levelGoal() !== "keep",
+        raisesLevel: stack.cluster.featureLevel === 0 && [MAX_FEATURE_LEVEL, "pending"].includes(levelGoal()),
       }),
       proposals: stack.proposals,
       logger,
@@ -299,8 +306,7 @@ export class BackgroundTasks {
 
   #maybeResumeUpgrade(): void {
     // Until the member has published, it may still be replaying or catching up to the upgrade.
-    if (!this.#isPublishing && this.#deps.stack.formatGuard.formatLevel > 0)
-      void this.#monitor.resumeUpgrade();
+    if (!this.#isPublishing) void this.#monitor.resumeUpgrade(this.#deps.stack.formatGuard.formatLevel);
   }
 
   async #purge(): Promise<void> {

@@ -25,8 +25,8 @@ import type { V3Service } from "../api/v3-api.ts";
 import { waitUntilReady } from "../api/wait-ready.ts";
 import { MemberProber } from "../cluster/member-prober.ts";
 import type { ProbeContext } from "../cluster/probe-peers.ts";
-import { releaseOf, type ServerConfig } from "../config/config.ts";
-import { MAX_FEATURE_LEVEL, V3_LEVEL } from "../config/feature-level.ts";
+import { initialLevelOf, releaseOf, type ServerConfig } from "../config/config.ts";
+import { MAX_FEATURE_LEVEL, selectedLevel, V3_LEVEL } from "../config/feature-level.ts";
 import { HealthMonitor } from "../diagnostics/health-monitor.ts";
 import { settingChecks } from "../diagnostics/setting-checks.ts";
 import type { Request } from "../entries/v2/request.ts";
@@ -42,7 +42,7 @@ import { RaftStack } from "../replication/raft-stack.ts";
 import { recoveryEpochOf } from "../replication/recovery/recovery-epoch.ts";
 import type { Clock } from "../runtime/clock.ts";
 import type { ServerMetrics } from "../stats/metrics.ts";
-import { foundersGoal, type LevelGoal } from "../cluster/founders.ts";
+import { levelGoalOf, type LevelGoal } from "../cluster/founders.ts";
 import { capacityChecks } from "../usage/capacity-checks.ts";
 import { MemberUsage } from "../usage/member-usage.ts";
 import { BackgroundTasks } from "./background-tasks.ts";
@@ -171,13 +171,17 @@ export class EtcdServer implements MemberServer, AsyncDisposable {
     this.files = files?.server ?? null;
 
     // 4. The timers, the publish that makes the member ready, and the services for peers.
-    const levelGoal = (): LevelGoal => {
-      if (config.featureLevel || started.founding === "auto") return "raise";
-      return started.founding === "new" ? foundersGoal(store, this.id) : "keep";
-    };
+    const levelGoal = (): LevelGoal =>
+      levelGoalOf(store, {
+        self: this.id,
+        requested: selectedLevel(config.featureLevel ?? 0),
+        founding: started.founding,
+        initial: initialLevelOf(config),
+        formatLevel: stack.formatGuard.formatLevel,
+      });
     const builtInChecks = [
       ...capacityChecks(store, memory.budget, quotas),
-      ...settingChecks(config, () => levelGoal() !== "keep"),
+      ...settingChecks(config, () => levelGoal() !== 0),
     ];
     const tasks = (this.#tasks = new BackgroundTasks({
       ...context,
@@ -346,7 +350,7 @@ export class EtcdServer implements MemberServer, AsyncDisposable {
     if (!Number.isInteger(level) || level < 0 || level > MAX_FEATURE_LEVEL)
       throw new EtcdError(ErrorCode.InvalidField, `level must be from 0 to ${MAX_FEATURE_LEVEL}`, 0);
     if (!this.#local.readiness.mayRead) await waitUntilReady(this.#local.readiness, undefined);
-    if (level > 0) await this.#tasks.raiseFeatureLevel();
+    if (level > 0) await this.#tasks.raiseFeatureLevel(selectedLevel(level));
   }
 
   selfStats(): SelfStats {

@@ -25,7 +25,7 @@ export interface JoinCoordinatorDeps {
   readonly readiness: Readiness;
   readonly readBarrier: () => Promise<void>;
   readonly reconfigurer: Pick<Reconfigurer, "remove" | "update">;
-  readonly tasks: Pick<BackgroundTasks, "raiseFeatureLevel">;
+  readonly tasks: Pick<BackgroundTasks, "raiseToKvMode">;
   readonly config: ServerConfig;
   readonly clock: Clock;
   readonly logger: Logger;
@@ -123,7 +123,7 @@ export class JoinCoordinator {
       });
     }
     // If an initial member lost its disk before it connected, the level can be raised only now.
-    await tasks.raiseFeatureLevel();
+    await tasks.raiseToKvMode();
     await this.#maybeUpdateOwnUrls(joiner);
     const isVoter = stack.store.peek(autoPromotePath(id)) !== "false";
     const isSlotTaken = cluster.members().some((member) => cluster.learner(member.id)?.autoPromote);

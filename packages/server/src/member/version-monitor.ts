@@ -1,20 +1,25 @@
-// The leader sets the cluster version to the lowest version among the members, or to that of feature level 3 if the
+// The leader sets the cluster version to the lowest version among the members, or to that of a feature level if the
 // settings request it and all members support it. Any member completes an upgrade that has begun.
 
 import type { Logger } from "@kv/http";
 import type { NodeId } from "@kv/raft";
 import { KvError, KvErrorCode } from "../errors/kv-error.ts";
 import { RELEASE, type Release } from "../config/config.ts";
-import { clusterVersionAt, MAX_FEATURE_LEVEL } from "../config/feature-level.ts";
+import {
+  BASE_LEVEL,
+  clusterVersionAt,
+  MAX_FEATURE_LEVEL,
+  selectedLevel,
+  type SelectedLevel,
+} from "../config/feature-level.ts";
 import type { Cluster } from "../cluster/cluster.ts";
+import type { LevelGoal } from "../cluster/founders.ts";
 import type { Proposals } from "../propose/proposals.ts";
 import { newRequest, VERSION_PATH } from "../entries/v2/request.ts";
 import type { Member } from "../api/server-api.ts";
 import { clusterVersionOf, isLowerRelease } from "../cluster/versions.ts";
 import { reasonOf } from "../errors/fatal-errors.ts";
 import { NO_CALLER } from "../propose/access-guards.ts";
-
-const KV_VERSION = clusterVersionAt(MAX_FEATURE_LEVEL);
 
 export interface VersionMonitorDeps {
   readonly id: NodeId;
@@ -25,8 +30,8 @@ export interface VersionMonitorDeps {
   readonly isLeader: () => boolean;
   /** The server version of a member, or null when it cannot be reached. */
   readonly fetchServerVersion: (member: Member) => Promise<string | null>;
-  /** Whether the leader raises the feature level. */
-  readonly wantsUpgrade: () => boolean;
+  /** The feature level that the leader raises the cluster to. */
+  readonly levelGoal: () => LevelGoal;
   /** The highest feature level that a member supports, or null if it is not connected. */
   readonly maxFeatureLevel: (id: NodeId) => number | null;
 }
@@ -50,33 +55,33 @@ export class VersionMonitor {
     return this.#running;
   }
 
-  /** Whether the cluster is at level 0, the settings request an upgrade, and nothing prevents it. */
+  /** Whether the settings request a higher level than the cluster has, and nothing prevents it. */
   get mayRaiseFeatureLevel(): boolean {
-    return this.#deps.cluster.featureLevel === 0 && this.#deps.wantsUpgrade() && this.isUnobstructed;
+    return this.#dueLevel() !== null;
   }
 
   /** Whether all members are connected and support level 3. */
   get isUnobstructed(): boolean {
-    return this.#obstacle() === null;
+    return this.obstacle(BASE_LEVEL) === null;
   }
 
   /** Whether the cluster is at level 1 or 2, which only an earlier release sets. */
   get isBetweenLevels(): boolean {
     const { featureLevel } = this.#deps.cluster;
-    return featureLevel > 0 && featureLevel < MAX_FEATURE_LEVEL;
+    return featureLevel > 0 && featureLevel < BASE_LEVEL;
   }
 
   /**
-   * Raises the feature level to 3, on any member. Does nothing if the cluster has reached it.
+   * Raises the feature level, on any member. Does nothing if the cluster has reached it.
    *
    * @throws {KvError | EtcdError} Code 600 with the obstacle as its cause, or 300 on timeout.
    */
-  async raiseFeatureLevel(etcdIndex: number): Promise<void> {
-    const { featureLevel } = this.#deps.cluster;
-    if (featureLevel === MAX_FEATURE_LEVEL) return;
-    const obstacle = featureLevel === 0 ? this.#obstacle() : null;
+  async raiseFeatureLevel(level: SelectedLevel, etcdIndex: number): Promise<void> {
+    if (this.#deps.cluster.featureLevel >= level) return;
+    const needsOnlyQuorum = level === BASE_LEVEL && this.isBetweenLevels; // see `finishUpgrade`
+    const obstacle = needsOnlyQuorum ? null : this.obstacle(level);
     if (obstacle !== null) throw new KvError(KvErrorCode.LevelTooLow, obstacle, etcdIndex);
-    await this.#propose(KV_VERSION);
+    await this.#propose(clusterVersionAt(level));
   }
 
   /**
@@ -84,24 +89,26 @@ export class VersionMonitor {
    * those levels exclude etcd, and every kvd that may share the cluster supports level 3. Never rejects.
    */
   finishUpgrade(): Promise<void> {
-    this.#finishing ??= this.#proposeOrWarn(KV_VERSION).finally(() => {
+    this.#finishing ??= this.#proposeOrWarn(clusterVersionAt(BASE_LEVEL)).finally(() => {
       this.#finishing = null;
     });
     return this.#finishing;
   }
 
   /**
-   * Proposes level 3 again, on any member, if the cluster is still at level 0 and nothing prevents it. Call it if this
-   * member's WAL is marked for a higher level, because the mark rules out a rollback. Never rejects.
+   * Proposes the level that this member's WAL is marked for, on any member, if the cluster is still below it and nothing
+   * prevents it. The mark already rules out a rollback. Never rejects.
    */
-  async resumeUpgrade(): Promise<void> {
-    if (this.#deps.cluster.featureLevel > 0 || this.#obstacle() !== null) return;
-    this.#deps.logger.notice(`resuming an interrupted upgrade to feature level ${MAX_FEATURE_LEVEL}`);
-    await this.#proposeOrWarn(KV_VERSION);
+  async resumeUpgrade(formatLevel: number): Promise<void> {
+    if (this.#deps.cluster.featureLevel >= formatLevel) return;
+    const level = selectedLevel(formatLevel);
+    if (this.obstacle(level) !== null) return;
+    this.#deps.logger.notice(`resuming an interrupted upgrade to feature level ${level}`);
+    await this.#proposeOrWarn(clusterVersionAt(level));
   }
 
-  /** Returns the reason why the cluster cannot leave level 0, or null. */
-  #obstacle(): string | null {
+  /** Returns the reason why the cluster cannot rise to a level, or null. */
+  obstacle(level: SelectedLevel): string | null {
     const { cluster, id, release, maxFeatureLevel } = this.#deps;
     if (release.version !== RELEASE.version) return "restart all members without --etcd3-peers first";
     if (cluster.member(id) === null) return "this member has not joined the cluster yet";
@@ -109,11 +116,19 @@ export class VersionMonitor {
       const supported = member.id === id ? MAX_FEATURE_LEVEL : maxFeatureLevel(member.id);
       const name = member.name === "" ? member.id : `${member.name} (${member.id})`;
       if (supported === null) return `member ${name} is not connected: start it or remove it first`;
-      return supported < MAX_FEATURE_LEVEL
-        ? `member ${name} runs etcd or an older kvd: upgrade it first`
-        : [];
+      if (supported >= level) return [];
+      const program = supported < BASE_LEVEL ? "etcd or an older kvd" : "an older kvd";
+      return `member ${name} runs ${program}: upgrade it first`;
     });
     return obstacles.join("; ") || null;
+  }
+
+  /** Returns the level that the settings request, if the cluster is below it and nothing prevents it. */
+  #dueLevel(): SelectedLevel | null {
+    const { cluster, levelGoal } = this.#deps;
+    const goal = levelGoal();
+    if (goal === "pending" || goal <= cluster.featureLevel) return null;
+    return this.obstacle(goal) === null ? goal : null;
   }
 
   /** Whether a poll, which opens a connection to each peer, could neither raise the version nor find a peer down. */
@@ -130,7 +145,8 @@ export class VersionMonitor {
     // Above level 0, the members' etcd versions no longer matter.
     const isPolled = cluster.featureLevel === 0 && !this.mayRaiseFeatureLevel && !this.#isSettled;
     const lowest = isPolled ? await this.#lowestVersion() : null;
-    const wanted = this.mayRaiseFeatureLevel ? KV_VERSION : this.#versionFor(lowest);
+    const level = this.#dueLevel();
+    const wanted = level === null ? this.#versionFor(lowest) : clusterVersionAt(level);
     if (wanted === null || (cluster.version !== null && !isLowerRelease(cluster.version, wanted))) return;
     await this.#proposeOrWarn(wanted);
   }

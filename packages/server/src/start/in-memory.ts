@@ -4,6 +4,7 @@ import { MemoryStable, type SnapshotFiles } from "@kv/raft/node";
 import { emptyState } from "./open-storage.ts";
 import type { Bootstrapped } from "../replication/bootstrapped.ts";
 import { withDefaults, type ServerConfig } from "../config/config.ts";
+import { MAX_FEATURE_LEVEL } from "../config/feature-level.ts";
 import { clusterId, encodeMemberContext, memberId, newMember } from "../cluster/member.ts";
 import { slowHistogram, type DurationHistogram } from "../stats/metrics.ts";
 import type { MemberStorage } from "../replication/disk/storage.ts";
@@ -13,8 +14,8 @@ export interface MemoryServerConfig {
   readonly name: string;
   /** The client URLs to publish. */
   readonly advertiseClientUrls: readonly string[];
-  /** The feature level. The values 1 and 2 mean 3. Default: 3. */
-  readonly featureLevel?: 0 | 1 | 2 | 3;
+  /** The feature level. Every value above 0 means 4, as for any new cluster. Default: 4. */
+  readonly featureLevel?: 0 | 1 | 2 | 3 | 4;
 }
 
 // Part of the member ID, and shown by the members API. Port 0 means no listener.
@@ -58,11 +59,11 @@ export function bootstrapInMemory(config: MemoryServerConfig, now: () => bigint)
 
 /** Fills in the defaults of a member on disk. */
 export function memoryServerConfig(config: MemoryServerConfig): ServerConfig {
-  const { name, advertiseClientUrls, featureLevel = 3 } = config;
+  const { name, advertiseClientUrls, featureLevel } = config;
   return withDefaults({
     name,
     advertiseClientUrls,
-    featureLevel,
+    featureLevel: featureLevel === 0 ? 0 : MAX_FEATURE_LEVEL,
     dataDir: "",
     initialAdvertisePeerUrls: PEER_URLS,
   });

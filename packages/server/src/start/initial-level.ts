@@ -7,11 +7,10 @@ import type { NodeId } from "@kv/raft";
 import type { Store } from "@kv/store";
 import type { OpenedStorage } from "@kv/wal";
 import { initialLevelOf } from "../config/config.ts";
-import { featureLevelOf } from "../config/feature-level.ts";
+import { BASE_LEVEL, featureLevelOf } from "../config/feature-level.ts";
 import { clusterVersionIn } from "../entries/summary.ts";
 import { VERSION_PATH } from "../entries/v2/request.ts";
 import { StartError } from "../errors/fatal-errors.ts";
-import { ADVISED_LEVEL } from "../errors/upgrade-advice.ts";
 import type { Founding } from "../replication/bootstrapped.ts";
 import type { StartContext } from "./context.ts";
 import { marker } from "../datadir/markers.ts";
@@ -41,7 +40,7 @@ export function checkAutoLevel({ log }: OpenedStorage, store: Store, { config }:
   if (config.initialClusterState !== "auto" || (config.featureLevel ?? 0) > 0) return;
   const versions = [store.peek(VERSION_PATH), ...log.entries.map(clusterVersionIn)];
   if (versions.some((version) => featureLevelOf(version) > 0)) return;
-  const hint = `add --feature-level=${ADVISED_LEVEL} to raise the data permanently, or start without auto`;
+  const hint = `add --feature-level=${BASE_LEVEL} to raise the data permanently, or start without auto`;
   const fields = { code: "auto-needs-level", hint };
   throw new StartError("E_CLUSTER_CONFIG", "auto cannot use data of feature level 0", { fields });
 }

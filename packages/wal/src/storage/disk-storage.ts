@@ -87,7 +87,7 @@ export class DiskStorage implements StableStorage {
   }
 
   /** See {@link Wal.raiseFormat}. */
-  raiseFormat(format: 2 | 3 | 4): Promise<void> {
+  raiseFormat(format: 2 | 3 | 4 | 5): Promise<void> {
     return this.#parts.wal.raiseFormat(format);
   }
 

@@ -5,7 +5,8 @@ import { memberStatus } from "../../cluster/member-status.ts";
 import { quorumFaultIn } from "../../cluster/quorum-fault.ts";
 import type { MemberProbeResult, Server } from "../../api/server-api.ts";
 import type { QuorumFault } from "../../api/status-api.ts";
-import { ADVISED_LEVEL, UPGRADE_COMMAND } from "../../errors/upgrade-advice.ts";
+import { MAX_FEATURE_LEVEL } from "../../config/feature-level.ts";
+import { UPGRADE_COMMAND } from "../../errors/upgrade-advice.ts";
 
 /** The response of `/ui/api/cluster`. */
 export interface ClusterView {
@@ -57,7 +58,7 @@ export async function clusterView(server: Server): Promise<ClusterView> {
     watchers: server.storeStats().watchers,
     canBackUp: !isGateway,
     featureLevel,
-    upgradeCommand: featureLevel < ADVISED_LEVEL ? UPGRADE_COMMAND : null,
+    upgradeCommand: featureLevel < MAX_FEATURE_LEVEL ? UPGRADE_COMMAND : null,
     members,
   };
 }

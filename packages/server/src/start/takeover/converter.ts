@@ -3,7 +3,7 @@
 import { setImmediate as yieldToEventLoop } from "node:timers/promises";
 import { allocate, budgetBytes, processLimits } from "@kv/http/internal/memory";
 import type { Store } from "@kv/store";
-import { MAX_FEATURE_LEVEL } from "../../config/feature-level.ts";
+import { BASE_LEVEL } from "../../config/feature-level.ts";
 import { AUTH_ENABLED_PATH } from "../../entries/auth-paths.ts";
 import type { StartContext } from "../context.ts";
 import { readEtcdMember, type EtcdMember } from "./etcd-member.ts";
@@ -15,7 +15,7 @@ const PROGRESS_INTERVAL_MS = 2_000;
 export class Converter {
   readonly #context: StartContext;
   /** Level 2 only if a member of 1.5 requests it, or an earlier release has begun the takeover there. */
-  #level = MAX_FEATURE_LEVEL;
+  #level: number = BASE_LEVEL;
   #member: EtcdMember | null = null;
   #encoded: { readonly planId: string; readonly store: Store } | null = null;
 
