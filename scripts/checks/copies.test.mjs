@@ -4,8 +4,6 @@
 import { existsSync, globSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { MAX_FEATURE_LEVEL } from "../../packages/server/src/config/feature-level.ts";
-import { ADVISED_LEVEL } from "../../packages/server/src/errors/upgrade-advice.ts";
 import { valuePathIn } from "../../packages/store/src/key-space/key-mapping.ts";
 
 const ROOT = join(import.meta.dirname, "../..");
@@ -43,7 +41,7 @@ test("the ~value rule is spelled only in the store, the client and the console, 
   ]);
 });
 
-test("all advice to raise the feature level comes from one constant, which has the newest level", () => {
+test("all advice to raise the feature level comes from one constant, which names no level", () => {
   const spellings = globSync("{apps,packages}/*/src/**/*.{ts,tsx}", { cwd: ROOT })
     .filter((file) => !file.includes(".test."))
     .flatMap((file) => {
@@ -51,10 +49,9 @@ test("all advice to raise the feature level comes from one constant, which has t
       return (code.match(/cluster upgrade[^"`]*|feature-level=\d/g) ?? []).map((text) => `${file}: ${text}`);
     });
 
-  expect(ADVISED_LEVEL).toBe(MAX_FEATURE_LEVEL);
   expect(spellings.toSorted()).toStrictEqual([
     // kvctl loads its help on every start, so the help cannot import the server.
-    `apps/kvctl/src/commands/cluster.ts: cluster upgrade --level ${ADVISED_LEVEL}`,
-    "packages/server/src/errors/upgrade-advice.ts: cluster upgrade --level ${ADVISED_LEVEL}",
+    "apps/kvctl/src/commands/cluster.ts: cluster upgrade",
+    "packages/server/src/errors/upgrade-advice.ts: cluster upgrade",
   ]);
 });

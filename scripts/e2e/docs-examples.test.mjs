@@ -32,7 +32,7 @@ abc$ export ETCD_DATA_DIR=/var/lib/kvd/default \\
 $ export ETCDCTL_ENDPOINTS=http://10.0.0.1:2379,http://10.0.0.2:2379,http://10.0.0.3:2379
 a$ export ETCDCTL_ENDPOINTS=http://10.0.0.1:2379
 abc$ kvd
-$ for n in 1 2 3; do until curl -s http://10.0.0.$n:2379/kv/features | grep -q '"level":3'; do sleep 0.2; done; done`;
+$ for n in 1 2 3; do until curl -s http://10.0.0.$n:2379/kv/features | grep -q '"level":4'; do sleep 0.2; done; done`;
 const NEEDS_CLUSTER =
   /^docs\/operate\/(membership|rolling-upgrade|backup-restore|undo|disaster-recovery)\.md$/;
 

@@ -156,7 +156,7 @@ export class CautiousOperator {
 }
 
 function isReady({ running }: Machine): boolean {
-  return running?.server.isHealthy() === true && running.server.featureLevel === 3;
+  return running?.server.isHealthy() === true && running.server.featureLevel >= 3;
 }
 
 /** Requests a membership change. Returns false if the guard has rejected it. */

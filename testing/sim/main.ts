@@ -6,7 +6,7 @@
 //   --minutes N    queue no further seed after this time
 //   --seed N       run one seed and print its trace
 //   --keep N,N     run only these actions of the plan
-//   --client       add applications that use @kv/client, and run at feature level 3
+//   --client       add applications that use @kv/client, and run at feature level 4
 //   --lifecycle    skip the seeds without lost disks, growth or recoveries
 //   --v3           skip the seeds without v3 clients
 //   --takeover     replace an etcd 3 cluster instead of running a plan

@@ -25,7 +25,9 @@ export class Operator {
   #changes = Promise.resolve();
   #queuedCount = 0;
   #replacementCount = 0;
-  #hasRaisedLevel = false;
+  /** The highest feature level that a member has acknowledged. */
+  #raisedLevel = 0;
+  #hasRequestedLevel = false;
   /** Member lists from before this raft index are outdated. */
   #changedAtIndex: number;
 
@@ -123,12 +125,14 @@ export class Operator {
     });
   }
 
-  /** Asks a member once to raise the feature level. */
+  /** Asks a member once to raise the feature level: to 3 the first time, and then to 4. */
   raiseFeatureLevel({ running }: Machine): void {
+    const level = this.#hasRequestedLevel ? 4 : 3;
+    this.#hasRequestedLevel = true;
     const raise = async ({ server, machine }: Incarnation): Promise<void> => {
       try {
-        await server.raiseFeatureLevel(3);
-        this.#hasRaisedLevel = true;
+        await server.raiseFeatureLevel(level);
+        this.#raisedLevel = Math.max(this.#raisedLevel, level);
       } catch (error) {
         if (!(error instanceof KvError || error instanceof EtcdError)) throw error;
         this.#world.count("levelNotRaised");
@@ -140,9 +144,10 @@ export class Operator {
 
   /** Checks that no member has lost an acknowledged feature level. All members must have converged. */
   checkFeatureLevel(): void {
-    if (!this.#hasRaisedLevel) return;
-    const stale = this.#cluster.members.find(({ running }) => running?.server.featureLevel !== 3);
-    if (stale !== undefined) this.#world.violate("lost-write", `${stale.name} is not at feature level 3`);
+    const level = this.#raisedLevel;
+    const stale = this.#cluster.members.find(({ running }) => (running?.server.featureLevel ?? 0) < level);
+    if (stale !== undefined)
+      this.#world.violate("lost-write", `${stale.name} is below feature level ${level}`);
   }
 
   async #addAgain(machine: Machine): Promise<void> {

@@ -37,7 +37,7 @@ const SHRINK_RUN_LIMIT = 300;
 
 export interface SimulationOptions {
   readonly seed: number;
-  /** Adds applications that use @kv/client, and runs at feature level 3. Default: false. */
+  /** Adds applications that use @kv/client, and runs at feature level 4. Default: false. */
   readonly client?: boolean | undefined;
   /** Replaces an etcd 3 cluster instead of running a plan. Default: false. */
   readonly takeover?: boolean | undefined;

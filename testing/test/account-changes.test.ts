@@ -13,7 +13,7 @@ test.each(SEEDS)("seed %i: a member never admits a user whose deletion it has ap
     const hosts = [a, b, c];
     const options = listing("new", hosts);
     await run(hosts, options);
-    await until(() => hosts.every(({ server }) => server!.featureLevel === 3));
+    await until(() => hosts.every(({ server }) => server!.featureLevel >= 3));
     await a.server!.do({ ...newRequest("PUT", USER), val: "{}" });
     await sleep(2_000 + 37 * seed);
     const host = hosts[seed % 3];

@@ -7,7 +7,7 @@ test("a member that could not save an addition does not consent to a removal", (
   scenario(async ({ a, b, c, d, run, sleep, until }) => {
     const hosts = [a, b, c, d];
     await run(hosts, listing("new", hosts));
-    await until(() => hosts.every(({ server }) => server!.featureLevel === 3));
+    await until(() => hosts.every(({ server }) => server!.featureLevel >= 3));
     const leader = hosts.find(({ server }) => server!.leader === server!.id)!;
     const [sick, leaving] = hosts.filter((host) => host !== leader);
     sick.disk.hang(600_000);

@@ -9,7 +9,7 @@ import { listing, scenario } from "./scenario.test.support.ts";
 test.each([1, 2, 3])("a restored member applies the index floor only once it is saved (seed %i)", (seed) =>
   scenario(async ({ a, b, c, d, run, sleep, until }) => {
     await run([d], listing("new", [d]));
-    await until(() => d.server!.featureLevel === 3);
+    await until(() => d.server!.featureLevel >= 3);
     await d.write("backed up");
     const backup = await Array.fromAsync(
       d.server!.maintenance.openBackup({ record: false }),

@@ -55,7 +55,7 @@ async function buildImage(guest: Guest): Promise<void> {
 async function untilReady(terminal: Terminal, ports: readonly number[]): Promise<void> {
   for (const port of ports) {
     await terminal.until(`curl -fs localhost:${port}/readyz`);
-    await terminal.until(`curl -fs localhost:${port}/kv/features | grep '"level":3'`);
+    await terminal.until(`curl -fs localhost:${port}/kv/features | grep '"level":4'`);
   }
 }
 

@@ -123,7 +123,7 @@ async function oomKills(machine: Machine): Promise<number> {
 function untilReady(guest: Guest): Promise<void> {
   return guest.until(`
     curl -fs --fail-early 'http://10.0.0.{1,2,3}:2379/readyz' &&
-      [ "$(curl -fs 'http://10.0.0.{1,2,3}:2379/kv/features' | grep -o '"level":3' | wc -l)" -ge 3 ]`);
+      [ "$(curl -fs 'http://10.0.0.{1,2,3}:2379/kv/features' | grep -o '"level":4' | wc -l)" -ge 3 ]`);
 }
 
 /** Runs guest/load.ts against a member. */

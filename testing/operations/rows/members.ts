@@ -39,11 +39,13 @@ export const MEMBER_ROWS: readonly Row[] = [
   },
   {
     name: "upgrade-level",
-    title: "a rolling upgrade from level 2, and a member's rollback",
+    title: "a rolling upgrade from level 2, a member's rollback, and the rise to level 4",
     tolerates: [],
     async perform(run) {
       await upgrade(run, 2);
-      assert.match(await run.kvctl("cluster", "upgrade"), /already at feature level 3/);
+      assert.match(await run.kvctl("cluster", "upgrade", "--level=3"), /already at feature level 3/);
+      assert.match(await run.kvctl("cluster", "upgrade", "--yes"), /Raised the feature level to 4/);
+      await run.progress();
       assert.match(await run.kvctl("cluster", "verify"), /All members have the same state/);
     },
   },

@@ -14,7 +14,7 @@ export const TAKEOVER_ROWS: readonly Row[] = [
       await run.go.start(run.login);
       await cluster.stop();
       await cluster.takeOver();
-      assert.match(await run.kvctl("cluster", "upgrade"), /already at feature level 3/);
+      assert.match(await run.kvctl("cluster", "upgrade", "--level=3"), /already at feature level 3/);
       await run.startKvApplication();
     },
   },

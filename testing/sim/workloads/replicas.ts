@@ -34,7 +34,7 @@ export class Replicas {
     // A tiny log may evict a refresh between two samples.
     context.cluster.onStarted((member) =>
       member.server.localState.store.changes.listeners.add((event) => {
-        if (event?.refresh === true && member.server.featureLevel === 3)
+        if (event?.refresh === true && member.server.featureLevel >= 3)
           this.#addRefreshes(member, event.etcdIndex - 1);
       }),
     );
@@ -60,7 +60,7 @@ export class Replicas {
     for (const { running } of cluster.members) {
       if (running === null) continue;
       this.#compare(running);
-      if (running.server.featureLevel === 3) this.#addRefreshes(running, 0);
+      if (running.server.featureLevel >= 3) this.#addRefreshes(running, 0);
       const { etcdIndex } = running.server;
       const files = filesOf(read(running, "/1"));
       const expected = log.filesAt("/1/", etcdIndex);
@@ -86,7 +86,7 @@ export class Replicas {
       this.#samples.set(member, { etcdIndex, leaderTerm, leaderSinceMs });
       if (etcdIndex !== previous?.etcdIndex) this.#compare(member);
       this.#compareLeases(member);
-      if (member.server.featureLevel === 3) this.#addRefreshes(member, previous?.etcdIndex ?? 0);
+      if (member.server.featureLevel >= 3) this.#addRefreshes(member, previous?.etcdIndex ?? 0);
     }
   }
 

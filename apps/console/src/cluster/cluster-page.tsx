@@ -55,8 +55,8 @@ export function ClusterPage() {
       </dl>
       {view.upgradeCommand !== null && (
         <p class="note">
-          Some features are off at this level. To enable them permanently, run{" "}
-          <code>{view.upgradeCommand}</code>.
+          Some features are off at this level, such as writes that apply once and survive failover. To enable
+          them permanently, run <code>{view.upgradeCommand}</code>.
         </p>
       )}
       <BackupButton view={view} />

@@ -79,7 +79,7 @@ test.skipIf(path === null)("advises the upgrade at feature level 0, which has no
 
   const page = await browser.open(server.clientUrl, "#/cluster");
 
-  await page.getByText("kvctl cluster upgrade --level 3").waitFor();
+  await page.getByText("kvctl cluster upgrade").waitFor();
   expect(await page.locator(".figures").textContent()).toContain("Feature level0");
   expect(browser.complaints).toEqual([]);
 });

@@ -80,12 +80,12 @@ export const restore: Command = {
     {
       name: "bump-index",
       kind: "integer",
-      help: "added to the store index (default: 1000000000; at level 3, from the clock)",
+      help: "added to the store index (default: 1000000000; above level 0, from the clock)",
     },
     {
       name: "level",
       kind: "integer",
-      help: "feature level; etcd 2.3 can open level 0 (default: 3, unless the backup has level 0)",
+      help: "feature level; etcd 2.3 can open 0, and kvd 1.5 can open 3 (default: the backup's)",
     },
   ],
   style: "members",

@@ -29,10 +29,10 @@ const verify: Command = {
 const upgrade: Command = {
   name: "upgrade",
   usage: "",
-  summary: "permanently raise the feature level, which enables transactions, leases and etcd's v3 API",
-  example: "kvctl cluster upgrade --level 3",
+  summary: "permanently raise the feature level, which enables writes that apply once, leases and the v3 API",
+  example: "kvctl cluster upgrade",
   flags: [
-    { name: "level", kind: "integer", help: "feature level; 1 and 2 mean 3 (default: 3)" },
+    { name: "level", kind: "integer", help: "feature level; 1 and 2 mean 3 (default: 4)" },
     { name: "yes", kind: "boolean", help: "do not ask for confirmation" },
   ],
   style: "members",

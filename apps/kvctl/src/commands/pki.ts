@@ -18,7 +18,11 @@ export const init: Command = {
     { name: "client-port", kind: "integer", help: "port for clients (default: 2379)" },
     { name: "peer-port", kind: "integer", help: "port for peers (default: 2380)" },
     { name: "data-dir", kind: "text", help: "data directory on each host (default: data, in its folder)" },
-    { name: "level", kind: "integer", help: "feature level; 1 and 2 mean 3 (default: 3)" },
+    {
+      name: "level",
+      kind: "integer",
+      help: "feature level; 1 to 3 mean 4, as for any new cluster (default: 4)",
+    },
   ],
   literalCount: 0,
   run: async (call) => (await import("../pki/directory.ts")).initCluster(call),

@@ -6,7 +6,7 @@ import { setImmediate } from "node:timers/promises";
 import {
   decideTakeover,
   keysBytesFor,
-  MAX_FEATURE_LEVEL,
+  BASE_LEVEL,
   readEtcdMember,
   StartError,
   type EtcdReport,
@@ -68,7 +68,7 @@ export class Rehearsal {
       }
       const { report } = await readEtcdMember(place, {
         fileSystem: nodeFileSystem,
-        level: MAX_FEATURE_LEVEL,
+        level: BASE_LEVEL,
         enableV2: true,
         pause: setImmediate,
         budgetBytes(memberCount) {

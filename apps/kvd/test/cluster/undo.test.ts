@@ -27,7 +27,7 @@ test("restores 10,000 keys from a member's files, and an interrupted run names t
     }
   };
   const exported = (): Promise<string> => kvctl(members, "export", "--quorum", "/config");
-  await until("the feature level", async () => (await client.features()).level === 3);
+  await until("the feature level", async () => (await client.features()).level === 4);
   await fill("/config", 100);
   const before = await exported();
   await client.keys.delete("/config", { recursive: true });

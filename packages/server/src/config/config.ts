@@ -72,7 +72,7 @@ export interface ServerConfig {
   readonly initialCluster: string;
   /**
    * What a member without data does: `new` bootstraps, `existing` joins after it has been added, and `auto`
-   * bootstraps, joins or replaces itself, depending on its peers. `auto` requires feature level 3 and
+   * bootstraps, joins or replaces itself, depending on its peers. `auto` requires a feature level above 0 and
    * `ServerDeps.onWaiting`. Default: like `new`, but above level 0 the member serves only once all members have started.
    */
   readonly initialClusterState?: "new" | "existing" | "auto" | undefined;
@@ -110,7 +110,7 @@ export interface ServerConfig {
   /**
    * The feature level that this member raises the cluster to while it is the leader, once every member is
    * connected and supports it. Raising the level cannot be undone, and etcd reads only level 0's data.
-   * The values 1 and 2 mean 3. By default, and with 0, existing data keeps its level.
+   * The values 1 and 2 mean 3, and only 4 takes existing data to level 4. By default, and with 0, existing data keeps its level.
    */
   readonly featureLevel?: 0 | 1 | 2 | 3 | 4 | undefined;
   /**
@@ -215,7 +215,7 @@ export function withDefaults({
   check(
     initialClusterState !== "auto" ||
       initialLevelOf({ featureLevel, initialFeatureLevel, etcd3Peers, replaceEtcd3 }) > 0,
-    'initialClusterState "auto" requires feature level 3',
+    'initialClusterState "auto" requires a feature level above 0',
   );
   return {
     name,

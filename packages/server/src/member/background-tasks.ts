@@ -147,6 +147,11 @@ export class BackgroundTasks {
     return this.#monitor.raiseFeatureLevel(level, this.#deps.stack.store.index);
   }
 
+  /** Returns the reason why the cluster cannot rise to the newest feature level, or null. */
+  levelObstacle(): string | null {
+    return this.#monitor.obstacle(MAX_FEATURE_LEVEL);
+  }
+
   /** Raises the cluster to level 3, or to the initial level if it is new. Does nothing from level 3 on. */
   raiseToKvMode(): Promise<void> {
     const { stack, levelGoal } = this.#deps;
@@ -166,7 +171,7 @@ export class BackgroundTasks {
     stack.proposals.sweep();
     stack.memory.tick();
     this.#directorySweeper.sweep();
-    // Until the member has published, it may still be replaying or catching up to level 3.
+    // Until the member has published, it may still be replaying or catching up to a higher level.
     if (this.#monitor.isBetweenLevels && !this.#isPublishing) void this.#monitor.finishUpgrade();
     if (!stack.leadership.isOwn) return;
     maintenance.tick();

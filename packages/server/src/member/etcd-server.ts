@@ -181,7 +181,10 @@ export class EtcdServer implements MemberServer, AsyncDisposable {
       });
     const builtInChecks = [
       ...capacityChecks(store, memory.budget, quotas),
-      ...settingChecks(config, () => levelGoal() !== 0),
+      ...settingChecks(config, {
+        wantsUpgrade: () => levelGoal() !== 0,
+        obstacle: () => this.#tasks.levelObstacle(),
+      }),
     ];
     const tasks = (this.#tasks = new BackgroundTasks({
       ...context,

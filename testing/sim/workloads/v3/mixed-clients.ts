@@ -191,7 +191,7 @@ export class MixedClients {
       return transfers.commit(attempt, [removal, writeOf("/1/m/a/b", val)]);
     }
     // At level 0, a refresh changes the modify revision that the key will start with.
-    if (kind === "refresh" && machine.running?.server.featureLevel === 3)
+    if (kind === "refresh" && (machine.running?.server.featureLevel ?? 0) >= 3)
       return keys.send(attempt, requestOf("PUT", "/1/m/a-b", { expiration, refresh: true, prevExist: true }));
     return keys.send(attempt, requestOf("PUT", path, kind === "ttl" ? { val, expiration } : { val }));
   }
