@@ -12,7 +12,7 @@ export type { Survey } from "../../backend/database-survey.ts";
 export { StartError } from "../../errors/fatal-errors.ts";
 export { NO_TIME } from "../../maintenance/backup-format.ts";
 export { readEtcdSnapshot, surveyEtcdSnapshot, type EtcdSnapshot } from "../../maintenance/etcd-snapshot.ts";
-export { MAX_FEATURE_LEVEL } from "../../config/feature-level.ts";
+export { BASE_LEVEL } from "../../config/feature-level.ts";
 export { keysBytesFor } from "../../memory/lease-limit.ts";
 export { loadBackup, restoreState } from "../../datadir/restore.ts";
 export { decideTakeover, type EtcdReport } from "../../start/takeover/decide.ts";
