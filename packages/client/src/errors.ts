@@ -57,8 +57,8 @@ export class ClientError extends Error {
   /** The stable error code. */
   readonly code: ClientErrorCode;
   /**
-   * True if the server may have applied the request anyway. The client retries such a write only if it is
-   * `idempotent`.
+   * True if the server may have applied the request anyway: the write's deadline has passed, or the server cannot
+   * recognize a repeat.
    */
   readonly outcomeUnknown: boolean;
   /** The failed attempts, in order. Empty if the error occurred before any request was sent. */
@@ -100,7 +100,7 @@ export interface EtcdErrorFields {
   readonly attempts: readonly Attempt[];
   readonly key?: string | null | undefined;
   readonly rejection?: string | undefined;
-  /** Default: true for a 5xx status without a `rejection`. */
+  /** Default: true for a 5xx status without a `rejection`, and for error 607. */
   readonly outcomeUnknown?: boolean | undefined;
 }
 
@@ -122,7 +122,7 @@ export class EtcdError extends Error {
   readonly index: number | null;
   /** The HTTP status. */
   readonly status: number;
-  /** True if the write may still be applied, as with error 300 during a leader election. */
+  /** True if the write may have been applied or may still be, as with error 300 after a quorum loss. */
   readonly outcomeUnknown: boolean;
   /**
    * Why kvd rejected the request without applying it. `memory`, `quota` and `leases` last until capacity is freed;
@@ -151,7 +151,8 @@ export class EtcdError extends Error {
     this.status = fields.status;
     if (fields.rejection !== undefined) this.rejection = fields.rejection;
     const isDefinite = fields.rejection !== undefined || fields.errorCode === EtcdErrorCode.NotImplemented;
-    this.outcomeUnknown = fields.outcomeUnknown ?? (fields.status >= 500 && !isDefinite);
+    const isForgotten = fields.errorCode === EtcdErrorCode.OutcomeForgotten;
+    this.outcomeUnknown = fields.outcomeUnknown ?? (isForgotten || (fields.status >= 500 && !isDefinite));
     this.endpoint = fields.endpoint;
     this.attempts = fields.attempts;
   }
@@ -196,6 +197,8 @@ export const EtcdErrorCode = {
   DirectoryChanged: 603,
   NotLeader: 604,
   NotImplemented: 605,
+  WriteIdInUse: 606,
+  OutcomeForgotten: 607,
 } as const;
 
 /** Returns whether `error` is an EtcdError with one of `codes`. */

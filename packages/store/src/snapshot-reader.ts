@@ -14,6 +14,8 @@ import { readTombstones, RemovedDirectory } from "./history/saved-log-json.ts";
 import { JsonReader } from "./json-reader.ts";
 import type { NodeExtern } from "./node-extern.ts";
 import { ValueInterner } from "./value-interner.ts";
+import { readSessionRow, SessionsBuilder } from "./sessions/session-json.ts";
+import { NO_SESSIONS, type SavedSessions } from "./sessions/session-table.ts";
 import { newStats, STAT_NAMES, type StoreStats } from "./stats.ts";
 import type { UnixNanos } from "./timestamp.ts";
 import { readRevisions, readTime, TreeReader } from "./tree-reader.ts";
@@ -26,6 +28,7 @@ export interface SnapshotState {
   readonly tree: Tree;
   readonly history: HistoryState;
   readonly log: SavedLog;
+  readonly sessions: SavedSessions;
   readonly stats: StoreStats;
   readonly index: number;
   readonly version: number;
@@ -38,7 +41,7 @@ const SLICE_EVENTS = 32;
 /** The bytes of a change log parsed per slice: up to 1,000 events. */
 const SLICE_LOG_BYTES = 48 * 1024;
 
-/** The number of leases or removed nodes parsed per slice. */
+/** The number of leases, session rows or removed nodes parsed per slice. */
 const SLICE_ITEMS = 1_024;
 
 /**
@@ -101,6 +104,7 @@ function* slicesOf(reader: JsonReader, target: ChangeLog): Slices<SnapshotState>
   yield* object(reader, function* (name) {
     if (name === "Root") found.tree = yield* readTree(reader);
     else if (name === "Leases") yield* readLeases(reader, leases);
+    else if (name === "Sessions") found.sessions = yield* readSessions(reader);
     else if (name === "LeaseClock") leaseClockMs = yield* whole(reader, () => reader.integer());
     else if (name === "Tombstones") tombstones = yield* whole(reader, () => readTombstones(reader));
     else if (name === "RemovedDirectories") yield* readDirectories(reader, directories);
@@ -124,8 +128,17 @@ function* slicesOf(reader: JsonReader, target: ChangeLog): Slices<SnapshotState>
     if ((at + 1) % SLICE_ITEMS === 0) yield "slice";
   }
   if (!tree.leases.isConsistent()) throw shapeError(reader, "a node with an invalid lease");
-  const { stats = newStats(), version = 0, featureLevel = 0 } = found;
-  return { tree, history, log: { tombstones, directories, loaded }, stats, index, version, featureLevel };
+  const { stats = newStats(), version = 0, featureLevel = 0, sessions = NO_SESSIONS } = found;
+  return {
+    tree,
+    history,
+    log: { tombstones, directories, loaded },
+    sessions,
+    stats,
+    index,
+    version,
+    featureLevel,
+  };
 }
 
 type SnapshotStateFields = { -readonly [K in keyof SnapshotState]: SnapshotState[K] };
@@ -176,6 +189,17 @@ function* readLeases(reader: JsonReader, leases: Lease[]): Slices<void> {
     leases.push(yield* whole(reader, () => readLease(reader)));
     if (leases.length % SLICE_ITEMS === 0) yield "slice";
   }
+}
+
+function* readSessions(reader: JsonReader): Slices<SavedSessions> {
+  const builder = new SessionsBuilder(reader);
+  yield* whole(reader, () => reader.enterArray());
+  for (let count = 1; yield* whole(reader, () => reader.nextItem()); count++) {
+    builder.add(yield* whole(reader, () => readSessionRow(reader)));
+    if (count % SLICE_ITEMS === 0) yield "slice";
+  }
+  if (builder.table === null) throw shapeError(reader, "sessions without their table");
+  return builder.table;
 }
 
 function* readLog(reader: JsonReader, tree: Tree, target: ChangeLog): Slices<LoadedLog> {

@@ -21,6 +21,8 @@ import { ascii, JsonWriter } from "./json-writer.ts";
 import type { StoreNode } from "./node.ts";
 import { CowView } from "./cow-view.ts";
 import { chunkEnd, quoteStored } from "./quote-json.ts";
+import { sessionRows } from "./sessions/session-json.ts";
+import type { SavedSessions } from "./sessions/session-table.ts";
 import type { StoreStats } from "./stats.ts";
 import { formatTimestamp, ZERO_TIME } from "./timestamp.ts";
 import type { Tree } from "./tree.ts";
@@ -69,6 +71,8 @@ export interface FrozenParts {
   readonly history: HistoryState;
   /** Is written in place of `history`. @internal */
   readonly wholeLog?: FrozenLog;
+  /** Absent below feature level 4. @internal */
+  readonly sessions?: SavedSessions | undefined;
   /** @internal */
   readonly secretPath?: string | undefined;
   /** Whether only kv reads the snapshot, so that it need not be JSON. @internal */
@@ -155,7 +159,7 @@ export class FrozenStore {
   async *encode(options: {
     readonly pause: () => Promise<void>;
     readonly reuseBuffer?: boolean;
-    /** Stops after the tree and the leases, for hashing. The output is then not a valid snapshot. Default: false. */
+    /** Stops after the tree, the leases and the sessions, for hashing. The output is then not a valid snapshot. Default: false. */
     readonly stateOnly?: boolean;
   }): AsyncGenerator<Uint8Array, void, void> {
     this.#reuseBuffer = options.reuseBuffer === true;
@@ -178,6 +182,7 @@ export class FrozenStore {
       this.#out.text(this.#isRaw ? `{"CurrentVersion":"kv${featureLevel}-raw",` : "{");
       yield* this.#encodeTree();
       yield* this.#encodeLeases();
+      yield* this.#encodeSessions();
       if (this.#isStateOnly) {
         yield this.#out.take(this.#reuseBuffer);
         return;
@@ -254,6 +259,18 @@ export class FrozenStore {
     for (const [position, lease] of this.#leases.entries()) {
       if (position > 0) this.#out.raw(COMMA);
       this.#out.text(leaseToJson(lease));
+      if (this.#isSliceFull()) yield this.#endSlice();
+    }
+    this.#out.text("]");
+  }
+
+  *#encodeSessions(): Generator<Uint8Array | null, void, void> {
+    const { sessions } = this.#parts;
+    if (sessions === undefined) return;
+    let separator = ',"Sessions":[';
+    for (const row of sessionRows(sessions)) {
+      this.#out.text(separator + row);
+      separator = ",";
       if (this.#isSliceFull()) yield this.#endSlice();
     }
     this.#out.text("]");

@@ -5,6 +5,7 @@ import { EventHistory } from "./event-history.ts";
 import { DURABLE_LOG_LEVEL } from "./history/frozen-log.ts";
 import type { Journal } from "./journal.ts";
 import type { Rules } from "./preconditions.ts";
+import { SESSIONS_LEVEL, SessionTable } from "./sessions/session-table.ts";
 import type { SnapshotState } from "./snapshot-reader.ts";
 import { FrozenStore, type FrozenParts } from "./snapshot-writer.ts";
 import type { Tree } from "./tree.ts";
@@ -12,6 +13,7 @@ import type { Tree } from "./tree.ts";
 /** Implements the snapshot methods of `Store`, which documents them. */
 export class Snapshotter {
   featureLevel = 0;
+  readonly sessions: SessionTable = new SessionTable();
   readonly #rules: Rules;
   readonly #journal: Journal;
   /** The snapshot format version, stored as `CurrentVersion`. */
@@ -24,7 +26,12 @@ export class Snapshotter {
 
   freezeAt(skipTo: number | undefined, allowsRawValues: boolean): FrozenStore {
     const history = skipTo === undefined ? this.#journal.history : EventHistory.after(skipTo);
-    return this.freeze(history, { index: skipTo ?? this.#journal.reachedIndex(), allowsRawValues });
+    const index = skipTo ?? this.#journal.reachedIndex();
+    return this.freeze(history, {
+      index,
+      allowsRawValues,
+      sessions: skipTo === undefined ? undefined : this.sessions.saveEnded(skipTo),
+    });
   }
 
   freezeWithLog(historyBytes: number): FrozenStore {
@@ -44,6 +51,7 @@ export class Snapshotter {
       stats: { ...this.#rules.stats },
       allowsRawValues: true,
       ...parts,
+      sessions: this.featureLevel >= SESSIONS_LEVEL ? (parts.sessions ?? this.sessions.save()) : undefined,
     });
   }
 
@@ -52,6 +60,7 @@ export class Snapshotter {
     this.#version = state.version;
     this.featureLevel = state.featureLevel;
     this.applyLevel(state.tree);
+    this.sessions.load(state.sessions);
     this.#journal.replace(state.tree, new EventHistory(state.history), state.index, state.log);
   }
 

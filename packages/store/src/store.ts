@@ -33,6 +33,7 @@ import { canonicalPath, isHiddenName } from "./path.ts";
 import type { NodeFields } from "./cow-view.ts";
 import { readSnapshot, readSnapshotInSlices } from "./snapshot-reader.ts";
 import { Snapshotter } from "./snapshotter.ts";
+import { SESSIONS_LEVEL, type SessionTable } from "./sessions/session-table.ts";
 import { Rules } from "./preconditions.ts";
 import type { StoreStats } from "./stats.ts";
 import type { UnixNanos } from "./timestamp.ts";
@@ -68,6 +69,8 @@ export class Store {
   readonly usage: StoreUsage = new StoreUsage(() => this.rules.tree);
   /** The keys as etcd's v3 API sees them. @internal */
   readonly flat: FlatKeys;
+  /** The outcomes of clients' writes. The table is empty below feature level 4. @internal */
+  readonly sessions: SessionTable;
   readonly #now: Now;
   readonly #journal: Journal;
   readonly #writer: TreeWriter;
@@ -80,6 +83,7 @@ export class Store {
     addNamespaces(this.rules.tree, namespaces);
     this.#journal = new Journal(this.rules);
     this.#snapshotter = new Snapshotter(this.rules, this.#journal);
+    this.sessions = this.#snapshotter.sessions;
     this.#writer = new TreeWriter(
       this.rules,
       this.#journal,
@@ -287,7 +291,7 @@ export class Store {
   }
 
   /**
-   * Returns a copy-on-write view of the store. It copies only the list of leases. Until the view is encoded or closed, each
+   * Returns a copy-on-write view of the store. It copies only the leases and the sessions. Until the view is encoded or closed, each
    * write first saves the data that it overwrites.
    *
    * @param skipTo Shows the store as after {@link Store.skipTo}. Discard such a view if the store is written.
@@ -317,12 +321,16 @@ export class Store {
   }
 
   /**
-   * Like `freezeRaw`, without the file at a clean path, and with empty values in its events.
+   * Like `freezeRaw`, without the file at a clean path, and with empty values in its events. It has no
+   * sessions, because a restore ends them.
    *
    * @internal
    */
   freezeWithout(secretPath: string): FrozenStore {
-    return this.#snapshotter.freeze(this.#journal.history, { secretPath });
+    return this.#snapshotter.freeze(this.#journal.history, {
+      secretPath,
+      sessions: this.sessions.saveEnded(),
+    });
   }
 
   /**
@@ -359,12 +367,13 @@ export class Store {
   }
 
   /**
-   * Raises the index and clears the history, for restoring a backup. A watch from `index` or earlier then fails
+   * Raises the index, clears the history and ends all sessions, for restoring a backup. A watch from `index` or earlier then fails
    * with error 401.
    */
   skipTo(index: number): void {
     assert(index >= this.rules.index, "the index never decreases");
     this.#journal.replace(this.rules.tree, EventHistory.after(index), index);
+    if (this.featureLevel >= SESSIONS_LEVEL) this.sessions.load(this.sessions.saveEnded(index));
   }
 
   /**
@@ -395,10 +404,11 @@ export class Store {
     return { ...this.rules.stats };
   }
 
-  /** Throws if an invariant of the tree or of the change log is violated. For tests. */
+  /** Throws if an invariant of the tree, the change log or the sessions is violated. For tests. */
   checkInvariants(): void {
     this.rules.tree.checkInvariants();
     this.changes.checkInvariants();
+    this.sessions.checkInvariants();
   }
 
   #findToRead(path: string): StoreNode {

@@ -115,6 +115,7 @@ export async function openSession(options: SessionOptions): Promise<Session> {
       timeoutMs,
       timeoutCovers: "head", // as in etcdctl, reading the body has no timeout
       rounds: 1, // as in etcdctl, which reports one failure per endpoint
+      writeDeadlineMs: totalTimeoutMs || Infinity,
       // Like etcdctl, try the endpoints in turn, each for the full --timeout.
       probeAfterMs: failsOver ? undefined : 0,
       // Allow the largest possible string, so that a million keys can be listed or exported.

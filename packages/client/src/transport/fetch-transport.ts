@@ -2,11 +2,12 @@
 // sending, so a failed write has an unknown outcome unless its error proves that no connection was made.
 
 import { ClientError } from "../errors.ts";
+import { WRITE_ID_HEADER } from "./transport.ts";
 import type { TlsOptions, Transport, TransportRequest, TransportResponse } from "./transport.ts";
 
 /**
  * Requests `Access-Control-Expose-Headers` from kvd, without which a page from another origin cannot read
- * X-Etcd-Index. Unlike a custom header, Accept needs no preflight.
+ * X-Etcd-Index. Unlike a custom header, Accept needs no preflight, so it also carries the write ID.
  */
 const ACCEPT = "*/*; expose=etcd-headers";
 
@@ -21,10 +22,12 @@ export class FetchTransport implements Transport {
 
   async send(request: TransportRequest): Promise<TransportResponse> {
     const { method, endpoint, path, body, signal } = request;
+    const { [WRITE_ID_HEADER]: writeId, ...headers } = request.headers;
+    const accept = writeId === undefined ? ACCEPT : `${ACCEPT}; write-id=${writeId.replaceAll(" ", "+")}`;
     const response = await fetch(endpoint + path, {
       ...this.#initOf(method),
       method,
-      headers: { ...request.headers, accept: ACCEPT },
+      headers: { ...headers, accept },
       body,
       signal,
       redirect: "manual",

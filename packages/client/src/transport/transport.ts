@@ -4,6 +4,9 @@
 import { errorsIn, isError } from "../runtime/is-error.ts";
 import { ClientError } from "../errors.ts";
 
+/** The header by which kvd recognizes a repeated write. @internal */
+export const WRITE_ID_HEADER = "x-kv-write-id";
+
 /** An HTTP request for a {@link Transport}. */
 export interface TransportRequest {
   readonly method: string;

@@ -38,6 +38,9 @@ export class ScriptedServer implements AsyncDisposable {
     await new Promise<void>((resolve) => void server.listen(0, "127.0.0.1", resolve));
     const scripted = new ScriptedServer(server);
     server.on("request", (request, response) => {
+      // Like etcd, the server knows no write IDs. The client's question about them takes no step.
+      if (request.method === "GET" && "x-kv-write-id" in request.headers)
+        return void response.writeHead(404).end();
       void readRequest(request).then((seen) => {
         const step = steps[Math.min(scripted.seen.length, steps.length - 1)];
         scripted.seen.push(seen);

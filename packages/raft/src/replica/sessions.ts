@@ -8,6 +8,7 @@
 // This state is replicated. Changing a limit or a rule changes which commands are applied, and therefore needs a
 // new format version.
 
+import { advanceWindow, type OutcomeWindow } from "@kv/shared/outcome-window";
 import type { NodeId } from "../types.ts";
 import { BUSY, lengthOf, type Outcome } from "./outcome.ts";
 
@@ -25,14 +26,11 @@ export interface Retention {
 }
 
 /** The session of a member's latest process run. */
-export interface Session {
+export interface Session extends OutcomeWindow<Outcome> {
   /** Counts the member's sessions. Commands from earlier ones are ignored. */
   readonly epoch: number;
   /** A random number by which the process recognizes its own session. */
   readonly nonce: number;
-  /** Commands below this sequence number are ignored. */
-  firstPending: number;
-  readonly outcomes: Map<number, Outcome>;
 }
 
 /** Identifies a command. */
@@ -78,8 +76,7 @@ export class Sessions {
     const session = this.byMember.get(nodeId);
     if (session?.epoch !== epoch || sequence < session.firstPending || session.outcomes.has(sequence))
       return null;
-    for (; session.firstPending < firstPending; session.firstPending++)
-      session.outcomes.delete(session.firstPending);
+    advanceWindow(session, firstPending);
     let outcome = requestId === null ? undefined : this.requests.get(requestId);
     if (outcome === undefined && requestId !== null && this.#isFull()) outcome = BUSY;
     if (outcome === undefined) {

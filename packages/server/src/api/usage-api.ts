@@ -1,5 +1,6 @@
 // The part of the `MemberServer` interface that reports who uses what, and manages quotas.
 
+import type { RequestContext } from "./server-api.ts";
 import type { HttpRequest } from "@kv/rafthttp/http";
 
 /** A quota limits the bytes under a directory or the leases of a user. */
@@ -76,9 +77,11 @@ export interface UsageService {
    */
   directory(key: string, options: { readonly listsHidden: boolean }): Promise<DirectoryUsage>;
   quotas(): readonly QuotaStatus[];
-  setQuota(kind: QuotaKind, name: string, limit: number): Promise<QuotaStatus>;
-  /** @throws {EtcdError} 100 if there is no such quota. */
-  removeQuota(kind: QuotaKind, name: string): Promise<void>;
+  /** Returns the status that a quota would have with this limit. */
+  statusWith(kind: QuotaKind, name: string, limit: number): QuotaStatus;
+  setQuota(kind: QuotaKind, name: string, limit: number, context?: RequestContext): Promise<void>;
+  /** Returns false if there is no such quota. */
+  removeQuota(kind: QuotaKind, name: string, context?: RequestContext): Promise<boolean>;
   /** Revokes the leases that a user holds now, and returns their number. */
-  revokeLeasesOf(user: string): Promise<number>;
+  revokeLeasesOf(user: string, context?: RequestContext): Promise<number>;
 }

@@ -14,6 +14,9 @@ import { decodeMemberContext, isPromotion, learnerIn } from "../cluster/member.t
 import { peekRequestId } from "../entries/v2/request-codec.ts";
 import { MemberError, type Member } from "../api/server-api.ts";
 import { decodeEntry, isV2Request, type Applied, type Proposal } from "../entries/kinds.ts";
+import type { Verdict } from "../entries/once/once-tag.ts";
+import type { Outcome } from "../entries/once/outcome.ts";
+import { SessionApplier, skippedError, txnOutcomeOf, v2OutcomeOf, v3OutcomeOf } from "./session-applier.ts";
 import { TxnApplier } from "./txn-applier.ts";
 import type { Wait, Waiter } from "../propose/wait.ts";
 import { V2Applier, type V2ApplierDeps } from "./v2-applier.ts";
@@ -31,6 +34,8 @@ export interface ApplierDeps extends V2ApplierDeps {
   readonly requests: Pick<Wait<Proposal, Applied>, "take">;
   readonly membership: Pick<ConfChangeProposer, "settle">;
   readonly members: MembershipObserver;
+  /** Returns monotonic milliseconds, which affect no replicated state. */
+  readonly now: () => number;
   /** Called for an entry that is not a v2 request. Such an entry is skipped at feature level 0 and fatal above. */
   readonly onForeignEntry: (index: number) => void;
 }
@@ -42,12 +47,14 @@ export class Applier {
   readonly txns: TxnApplier;
   readonly #deps: ApplierDeps;
   readonly #v2: V2Applier;
+  readonly #sessions: SessionApplier;
   readonly #idHalves = new Uint32Array(2);
 
   constructor(deps: ApplierDeps, applied: { readonly index: number; readonly term: number }) {
     this.#deps = deps;
     this.txns = new TxnApplier(deps.store);
     this.#v2 = new V2Applier(deps, this.txns);
+    this.#sessions = new SessionApplier(deps.store, deps.now);
     this.index = applied.index;
     this.term = applied.term;
   }
@@ -89,6 +96,7 @@ export class Applier {
   restored(applied: { readonly index: number; readonly term: number }): void {
     this.index = applied.index;
     this.term = applied.term;
+    this.#sessions.restored();
   }
 
   #advance(entry: Entry): void {
@@ -116,13 +124,22 @@ export class Applier {
       this.#deps.onForeignEntry(index);
       return;
     }
-    this.#execute(request, waiter);
+    if (request.once === undefined) this.#execute(request, waiter);
+    else {
+      // The waiter's handler continues only after this call, so it sees the verdict.
+      let verdict: Verdict | null = this.#sessions.check(request.once);
+      if (verdict === null) verdict = this.#sessions.record(request.once, this.#execute(request, waiter));
+      else waiter?.reject(skippedError());
+      if (verdict !== null && own?.once?.listener) own.once.listener.verdict = verdict;
+    }
     // Reads that share this entry. They change only the local stats.
     if (waiter !== null && waiter.joined !== null)
       for (const reader of waiter.joined) this.#execute(reader.value, reader);
   }
 
-  #execute(request: Proposal, waiter: Waiter<Proposal, Applied> | null): void {
+  /** Returns the outcome of a tagged request, if it has one. */
+  #execute(request: Proposal, waiter: Waiter<Proposal, Applied> | null): Outcome | null {
+    const { once } = request;
     switch (request.method) {
       case "PUT":
       case "POST":
@@ -130,21 +147,23 @@ export class Applier {
       case "QGET":
       case "SYNC":
       case "GET":
-      case "HEAD":
-        this.#v2.apply(request, waiter);
-        return;
+      case "HEAD": {
+        const result = this.#v2.apply(request, waiter);
+        return once === undefined ? null : v2OutcomeOf(result);
+      }
       case "TXN": {
-        const outcome = this.txns.apply(request, waiter?.value.method === "TXN" ? waiter.value.reads : null);
+        const reads = once?.reads ?? (waiter?.value.method === "TXN" ? waiter.value.reads : null);
+        const outcome = this.txns.apply(request, reads);
         waiter?.resolve(outcome);
-        return;
+        return once === undefined ? null : txnOutcomeOf(once, request, outcome);
       }
       case "V3": {
-        const outcome = this.txns.applyV3(request, waiter !== null);
+        const outcome = this.txns.applyV3(request, waiter !== null || once !== undefined);
         waiter?.resolve(outcome);
-        return;
+        return once === undefined ? null : v3OutcomeOf(outcome);
       }
     }
-    request satisfies never; // fails to compile if a kind has no case
+    return request satisfies never; // fails to compile if a kind has no case
   }
 
   #changeMembership(change: ConfChange): ConfChangeOutcome {

@@ -31,7 +31,7 @@ export class TxnApplier {
     return { ...this.#v3Writes };
   }
 
-  /** Applies a decoded entry. `reads` are those of the local client that waits for it, or null if none does. */
+  /** Applies a decoded entry. `reads` is null if no client can need the results from this member. */
   apply(request: TxnRequest, reads: readonly string[] | null): TxnOutcome {
     const { leaseOps, checks, writes, time } = request;
     const isFromLeader = request.idHigh === 0 && request.idLow === 0; // see `LeaseExpirer`

@@ -32,8 +32,8 @@ export class V2Applier {
     this.#txns = txns;
   }
 
-  /** Applies a request and settles its waiter. A store error rejects the waiter instead of being thrown. */
-  apply(request: Request, waiter: Waiter<Proposal, Applied> | null): void {
+  /** Applies a request and settles its waiter. A store error rejects the waiter and is returned instead of being thrown. */
+  apply(request: Request, waiter: Waiter<Proposal, Applied> | null): StoreEvent | Listing | EtcdError | null {
     let done: StoreEvent | Listing | null = null;
     try {
       // Every member counts a quorum read, but only the one with a waiter executes it.
@@ -42,11 +42,12 @@ export class V2Applier {
     } catch (error) {
       if (!(error instanceof EtcdError)) throw error;
       waiter?.reject(error);
-      return;
+      return error;
     }
     if (done !== null) waiter?.resolve(resultOf(done));
     // The request had no effect. This is etcd's error text for that case.
     else waiter?.reject(new EtcdError(ErrorCode.RaftInternal, "received response with no Event/Watcher!", 0));
+    return done;
   }
 
   #dispatch(request: Request): StoreEvent | Listing | null {
@@ -76,8 +77,11 @@ export class V2Applier {
         if (request.leaseTickMs !== undefined) this.#txns.tick(request.leaseTickMs);
         if (request.time !== 0n) this.indexTimes.record(store.index, Number(request.time / 1_000_000n));
         // Rounding up keeps a change from counting as made before its time.
-        if (request.time > 0n)
-          store.changes.addTimestamp(store.index, Number((request.time + 999_999n) / 1_000_000n));
+        if (request.time > 0n) {
+          const timeMs = Number((request.time + 999_999n) / 1_000_000n);
+          store.changes.addTimestamp(store.index, timeMs);
+          store.sessions.advanceClock(timeMs);
+        }
         return null;
       case "GET":
       case "HEAD":

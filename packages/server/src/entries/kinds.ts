@@ -2,7 +2,9 @@
 // A request type that is added to `Proposal` does not compile until it has a result, a row and an apply case.
 
 import { RaftError } from "@kv/raft";
+import { SESSIONS_LEVEL } from "@kv/store/internal";
 import type { Applied, EntryKind, Proposal } from "./entry-kind.ts";
+import { decodeOnceTag, encodeOnce, isOnceEntry, wrappedEntryOf } from "./once/once-codec.ts";
 import { TXN_KIND } from "./txn/txn-kind.ts";
 import type { Request, RequestMethod } from "./v2/request.ts";
 import { V2_KIND } from "./v2/v2-kind.ts";
@@ -26,6 +28,29 @@ const KINDS: { readonly [M in Proposal["method"]]: EntryKind<ProposalWith<M>> } 
 
 const NEWEST_FIRST = [...new Set(Object.values(KINDS))].toSorted((a, b) => b.level - a.level);
 
+type StoredKind = Pick<EntryKind<Proposal>, "level" | "decode" | "mayApplyAhead">;
+
+/** Wraps an entry of any other kind. It decodes to that entry's request, with the tag in `once`. */
+const ONCE_KIND: StoredKind = {
+  level: SESSIONS_LEVEL,
+  decode(data) {
+    const entry = wrappedEntryOf(data);
+    const request = plainKindOf(entry).decode(entry);
+    if (request !== null) request.once = decodeOnceTag(data);
+    return request;
+  },
+  mayApplyAhead(data) {
+    const entry = wrappedEntryOf(data);
+    return plainKindOf(entry).mayApplyAhead(entry);
+  },
+};
+
+/** Encodes a request, together with its tag if it has one. */
+export function encodeEntry(request: Proposal): Uint8Array {
+  const entry = kindOf(request).encode(request);
+  return request.once === undefined ? entry : encodeOnce(request, request.once, entry);
+}
+
 /** Returns the kind of a request. Pass only that request to the kind's methods. */
 export function kindOf(request: Proposal): EntryKind<Proposal> {
   return KINDS[request.method];
@@ -37,9 +62,11 @@ export function isV2Request(request: Proposal): request is Request {
 }
 
 /** Returns the kind of a normal entry, without decoding it. */
-export function kindOfEntry(
-  data: Uint8Array,
-): Pick<EntryKind<Proposal>, "level" | "decode" | "mayApplyAhead"> {
+export function kindOfEntry(data: Uint8Array): StoredKind {
+  return isOnceEntry(data) ? ONCE_KIND : plainKindOf(data);
+}
+
+function plainKindOf(data: Uint8Array): StoredKind {
   for (const kind of NEWEST_FIRST) if (kind.matches(data)) return kind;
   return V2_KIND;
 }

@@ -10,6 +10,8 @@ export const KvErrorCode = {
   DirectoryChanged: 603,
   NotLeader: 604,
   Unsupported: 605,
+  WriteIdInUse: 606,
+  OutcomeForgotten: 607,
 } as const;
 
 /** A /kv/ API error code. */
@@ -22,6 +24,8 @@ const DETAILS: Readonly<Record<KvErrorCode, { readonly status: number; readonly 
   603: { status: 412, message: "The directory has changed" },
   604: { status: 409, message: "Not the leader" },
   605: { status: 501, message: "Not supported by this server" },
+  606: { status: 422, message: "The write ID belongs to another request" },
+  607: { status: 410, message: "The cluster no longer knows the outcome of this write ID" },
 };
 
 /** A /kv/ API error. It has the fields of `EtcdError`, whose set of codes is closed. */

@@ -4,7 +4,7 @@
 import { OverloadedError, REJECTION_HEADER } from "@kv/http/internal/runtime";
 import type { HttpHeaders } from "@kv/rafthttp/http";
 import { ErrorCode, EtcdError, statusOf } from "@kv/store";
-import type { KvError } from "./kv-error.ts";
+import { KvError } from "./kv-error.ts";
 
 /**
  * Why a request was rejected. Clients retry `overloaded` and `unavailable`, which are temporary states of one member.
@@ -39,7 +39,8 @@ export function markRejected<E extends Error>(error: E, reason: RejectionReason)
  * Returns the HTTP status of an error. An exceeded quota is 403, because load balancers count a 500 against the member,
  * and etcd's Go client discards its body and reports that the member has no leader.
  */
-export function errorStatus(error: EtcdError): number {
+export function errorStatus(error: EtcdError | KvError): number {
+  if (error instanceof KvError) return error.status;
   const status = statusOf(error.errorCode);
   return status === 500 && reasons.get(error) === "quota" ? 403 : status;
 }

@@ -51,6 +51,7 @@ import { RequestBudget } from "./v3/request-budget.ts";
 import { methodTable } from "./v3/methods.ts";
 import { isV3Request, v3Router, v3Unavailable } from "./v3/router.ts";
 import { withLogId } from "./middleware/log-id-header.ts";
+import { withWriteIds } from "./middleware/write-ids.ts";
 import { whenReady } from "./middleware/when-ready.ts";
 
 /** Dependencies of the client handlers. */
@@ -119,7 +120,7 @@ export function clientHandler(server: Server, given: Partial<ClientHandlerDeps> 
   const exact = exactRoutes(server, deps, auth.authorizer);
   const accounting = createAccounting(server, deps, exact);
   const port: ClientPort = { server, deps, exact, ...auth, ...accounting };
-  const dispatch = dispatcher(port, createApis(port));
+  const dispatch = withWriteIds(server, { ...auth, now: deps.now }, dispatcher(port, createApis(port)));
   const handle = withResponseTracking(port, dispatch);
   return withBrowserChecks(withReadinessWait(port, handle), { origins: deps.origins ?? [], hosts: [] });
 }

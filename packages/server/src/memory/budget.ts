@@ -26,6 +26,12 @@ const SMALL_WRITE_BYTES = 4_096;
  */
 const EVENTS_RATIO = 0.8;
 
+/** The event history keeps this fraction of its area, however large the session table is. */
+const HISTORY_MIN_RATIO = 0.25;
+
+/** The table is charged in steps of this size, so that the history's limit rarely changes. */
+const SESSIONS_STEP_BYTES = 256 * 1024;
+
 /** How long a rejected write that still does not fit marks the budget as full. */
 const RECENT_REJECTION_MS = 60_000;
 
@@ -35,7 +41,7 @@ const REJECTION_LOG_INTERVAL_MS = 60_000;
 export interface MemoryAreas {
   /** Keys, values and directories. Writes are rejected at this limit. */
   readonly keysBytes: number;
-  /** The event history of watches. The oldest events are evicted at this limit. */
+  /** The event history of watches, and the outcomes of writes with an ID. The oldest events are evicted at this limit. */
   readonly historyBytes: number;
   /** Raft log entries in memory. Snapshots keep them below this limit. */
   readonly raftLogBytes: number;
@@ -81,6 +87,7 @@ export class MemoryBudget {
   readonly #deps: MemoryBudgetDeps;
   #budgetBytes = 0;
   #limit: MemoryAreas = allocate(0);
+  #eventsLimitBytes = 0;
   #rejectedWrites = 0;
   #lastRejection = { costBytes: 0, atMs: 0 };
   #loggedAtMs = Number.NEGATIVE_INFINITY;
@@ -120,7 +127,7 @@ export class MemoryBudget {
   /** The stale data that a snapshot in progress may keep alive, given the current size of the store. */
   get retainedLimitBytes(): number {
     const { limits, store } = this.#deps;
-    return retainedLimitBytes(limits, store.treeBytes + store.historyBytes);
+    return retainedLimitBytes(limits, store.treeBytes + store.historyBytes + store.sessions.sizeBytes);
   }
 
   /** Recomputes the limits from the budgets of the other voters; null stands for a budget that is not known. */
@@ -136,7 +143,7 @@ export class MemoryBudget {
     // Limit the keys that one transaction returns to the most that this member could store, so that any single read
     // fits.
     store.flat.resultKeysMax = allocate(budgetBytes(limits, "single")).keysBytes / FILE_BYTES;
-    store.limitHistory(this.#limit.historyBytes * EVENTS_RATIO);
+    this.fitHistory();
     logger.info("memory budget", {
       ...this.#limit,
       limitedBy: sizeBytes < ownBytes ? "peer" : "self",
@@ -145,10 +152,23 @@ export class MemoryBudget {
     });
   }
 
+  /**
+   * Gives the event history what the session table leaves of their common area. The table's limits are replicated, so it
+   * cannot give way itself, and charging it to the keys would let it reject writes.
+   */
+  fitHistory(): void {
+    const { store } = this.#deps;
+    const { historyBytes } = this.#limit;
+    const sessionsBytes = Math.floor(store.sessions.sizeBytes / SESSIONS_STEP_BYTES) * SESSIONS_STEP_BYTES;
+    const limitBytes =
+      Math.max(historyBytes - sessionsBytes, historyBytes * HISTORY_MIN_RATIO) * EVENTS_RATIO;
+    if (limitBytes !== this.#eventsLimitBytes) store.limitHistory((this.#eventsLimitBytes = limitBytes));
+  }
+
   /** Returns the current metrics. The caller measures the raft log. */
   metrics(raftLogBytes: number): MemoryMetrics {
-    const { treeBytes, historyBytes } = this.#deps.store;
-    const used = { keysBytes: treeBytes, historyBytes, raftLogBytes };
+    const { treeBytes, historyBytes, sessions } = this.#deps.store;
+    const used = { keysBytes: treeBytes, historyBytes: historyBytes + sessions.sizeBytes, raftLogBytes };
     const { costBytes, atMs } = this.#lastRejection;
     const wantedBytes = this.#deps.now() - atMs < RECENT_REJECTION_MS ? costBytes : 0;
     const isFull = treeBytes + Math.max(wantedBytes, SMALL_WRITE_BYTES) > this.#limit.keysBytes;

@@ -54,6 +54,7 @@ export class MemberMemory {
     this.pacer.tick();
     this.gate.tick();
     this.#updateLimits();
+    this.budget.fitHistory();
     if (store.treeBytes > this.budget.limit.keysBytes && isLearner(id) && now() >= this.#recheckAtMs) {
       this.#recheckAtMs = now() + RECHECK_MS;
       for (const member of members()) if (member.id !== id) this.#peers.invalidate(member.id);

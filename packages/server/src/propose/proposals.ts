@@ -23,13 +23,14 @@ import { accessGuardsOf, proposeGuarded, type NO_CALLER } from "./access-guards.
 import { cancelledError, isCancelled } from "./cancellation.ts";
 import { FAILOVER_AFTER_MS, failoverError, mayFailOver, setMayFailOver } from "./failover.ts";
 import type { IdGenerator } from "./id-generator.ts";
+import { pendingWriteOf } from "./pending-write.ts";
 import { ProposalWindow, WINDOWED_BYTES, type Held } from "./proposal-window.ts";
 import { slowHistogram, type DurationHistogram } from "../stats/metrics.ts";
 import { encodeRequest, peekRequestId } from "../entries/v2/request-codec.ts";
 import { newRequest } from "../entries/v2/request.ts";
 import type { RequestContext } from "../api/server-api.ts";
 import { Wait, type Delivery, type Sent, type Waiters } from "./wait.ts";
-import { isV2Request, kindOf, type Applied, type Proposal } from "../entries/kinds.ts";
+import { encodeEntry, isV2Request, kindOf, type Applied, type Proposal } from "../entries/kinds.ts";
 import { isClusterMetadata } from "../entries/v2/v2-kind.ts";
 import { rejection } from "../errors/rejection.ts";
 import type { Admission, AdmissionGate } from "../memory/admission-gate.ts";
@@ -220,6 +221,8 @@ export class Proposals {
     request.idHigh = own.idHigh = ids.high(suffix);
     request.idLow = own.idLow = suffix % TWO_32;
     kindOf(own).adjustTimes(own, this);
+    const write = isRead ? undefined : pendingWriteOf(caller);
+    if (write !== undefined) own.once = write.tag(own);
     // Register a read without its caller: other callers share the entry, so one disconnect must not cancel
     // it.
     const result = this.waiting.register(suffix, own, this.#deps.now(), isRead ? null : caller, failsOver);
@@ -516,7 +519,7 @@ export class Proposals {
  * result, from the request that it has kept.
  */
 function encode(request: Proposal): Uint8Array {
-  const data = kindOf(request).encode(request);
+  const data = encodeEntry(request);
   if (request.method !== "QGET" || data.length < WINDOWED_BYTES) return data;
   return encodeRequest({ ...newRequest("QGET", "/0/version"), idHigh: request.idHigh, idLow: request.idLow });
 }

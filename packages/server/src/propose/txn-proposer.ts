@@ -17,6 +17,7 @@ import type { LeaseService, TxnService } from "../api/txn-api.ts";
 import { AUTH_ENABLED_PATH } from "../entries/auth-paths.ts";
 import { checkLeaseTtl, checkTxnLimits, LEASE_ID } from "../entries/txn/txn-limits.ts";
 import { newTxnRequest, type LeaseOp, type TxnOutcome, type TxnRequest } from "../entries/txn/txn-request.ts";
+import { preparing } from "./pending-write.ts";
 import { NO_CALLER } from "./access-guards.ts";
 
 /** The least time between two batches of renewals, and so the longest that a renewal waits for its batch. */
@@ -97,7 +98,7 @@ export class TxnProposer implements TxnService, LeaseService {
     authorize?: (paths: readonly string[]) => void,
   ): ReturnType<LeaseService["revoke"]> {
     this.#checkId(id);
-    if (authorize !== undefined) await this.#fence(id, authorize, context);
+    if (authorize !== undefined) await preparing(context, () => this.#fence(id, authorize, context));
     const writes = authorize === undefined ? [] : [fenceWrite("delete", id)];
     const request = newTxnRequest({ writes, leaseOps: [{ op: "revoke", lease: id, ttl: 0, owner: user }] });
     const outcome = await this.#propose(request, context);

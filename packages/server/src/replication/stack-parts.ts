@@ -95,7 +95,7 @@ export function createProposers(
 }
 
 export function createApplier(
-  { started, logger, stats, events, later }: StackContext,
+  { started, clock, logger, stats, events, later }: StackContext,
   cluster: Cluster,
   replay: Replay,
   proposers: Proposers,
@@ -108,6 +108,7 @@ export function createApplier(
   return new Applier(
     {
       ...proposers,
+      now: () => clock.now(),
       store: started.store,
       cluster,
       members: membershipObserver({ logger, peers: later.peers, isLive: () => replay.isDone, onRemoved }),

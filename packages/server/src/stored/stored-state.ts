@@ -48,6 +48,7 @@ export class StoredState {
         store: this.store,
         cluster: this.#cluster,
         ids: new IdGenerator(NONE, 0),
+        now: () => 0,
         requests: new Wait(),
         membership: { settle: () => undefined },
         members: { memberAdded: ignore, memberUpdated: ignore, memberRemoved: ignore },

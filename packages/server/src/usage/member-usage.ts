@@ -4,7 +4,7 @@ import { fetchPeerRoute } from "@kv/rafthttp/internal";
 import { assert } from "@kv/shared/assert";
 import { ErrorCode, EtcdError } from "@kv/store";
 import { LEASE_LIMITS, storedValueOf } from "@kv/store/internal";
-import type { Member, MemberServer } from "../api/server-api.ts";
+import type { Member, MemberServer, RequestContext } from "../api/server-api.ts";
 import { CLIENT_RATES } from "../api/usage-api.ts";
 import type { ClientRow, DirectoryUsage, QuotaKind, QuotaStatus, UsageService } from "../api/usage-api.ts";
 import { parseJsonObject } from "../cluster/member.ts";
@@ -85,21 +85,23 @@ export class MemberUsage implements UsageService {
     return this.#table.statuses();
   }
 
-  async setQuota(kind: QuotaKind, name: string, limit: number): Promise<QuotaStatus> {
-    if (this.quotas().length >= QUOTAS_MAX && this.#table.find(kind, name) === undefined)
-      throw new KvError(KvErrorCode.LimitExceeded, `a cluster can have at most ${QUOTAS_MAX} quotas`);
-    await this.#writeQuota(kind, name, limit);
+  statusWith(kind: QuotaKind, name: string, limit: number): QuotaStatus {
     const { usage } = this.#deps.stack.store;
     const used = kind === "bytes" ? usage.at(storePath(name))?.sizeBytes : usage.leasesByOwner.get(name);
     return { kind, name, limit, used: used ?? 0 };
   }
 
-  async removeQuota(kind: QuotaKind, name: string): Promise<void> {
-    if (!(await this.#writeQuota(kind, name, null)))
-      throw new EtcdError(ErrorCode.KeyNotFound, `no quota is set for ${name}`, this.#deps.server.etcdIndex);
+  async setQuota(kind: QuotaKind, name: string, limit: number, context?: RequestContext): Promise<void> {
+    if (this.quotas().length >= QUOTAS_MAX && this.#table.find(kind, name) === undefined)
+      throw new KvError(KvErrorCode.LimitExceeded, `a cluster can have at most ${QUOTAS_MAX} quotas`);
+    await this.#writeQuota(kind, name, limit, context);
   }
 
-  async revokeLeasesOf(user: string): Promise<number> {
+  removeQuota(kind: QuotaKind, name: string, context?: RequestContext): Promise<boolean> {
+    return this.#writeQuota(kind, name, null, context);
+  }
+
+  async revokeLeasesOf(user: string, context?: RequestContext): Promise<number> {
     const { store, proposals } = this.#deps.stack;
     requireFeatureLevel(this.#deps.server, KV_LEVEL);
     const owned = store.leases.all().filter(({ owner }) => owner === user);
@@ -112,7 +114,7 @@ export class MemberUsage implements UsageService {
       batchSize += 1 + store.leases.keyCountOf(id);
       if (batchSize < LEASE_LIMITS.keys && position < owned.length - 1) continue;
       const { leases } = await proposals
-        .propose(newTxnRequest({ leaseOps }), NO_CALLER)
+        .propose(newTxnRequest({ leaseOps }), context ?? NO_CALLER)
         .catch(failAfter(revoked));
       revoked += leases.filter((result) => typeof result !== "string").length;
       [leaseOps, batchSize] = [[], 0];
@@ -121,11 +123,16 @@ export class MemberUsage implements UsageService {
   }
 
   /** Returns false if there was no quota to remove. */
-  async #writeQuota(kind: QuotaKind, name: string, limit: number | null): Promise<boolean> {
+  async #writeQuota(
+    kind: QuotaKind,
+    name: string,
+    limit: number | null,
+    context?: RequestContext,
+  ): Promise<boolean> {
     const { server, stack, random } = this.#deps;
     requireFeatureLevel(server, KV_LEVEL);
     const writes = quotaWrites(kind, name, limit, String(random(2 ** 47)));
-    const { txn } = await stack.proposals.propose(newTxnRequest({ writes }), NO_CALLER);
+    const { txn } = await stack.proposals.propose(newTxnRequest({ writes }), context ?? NO_CALLER);
     assert(txn.failure === null, "a quota is written unconditionally");
     return txn.writes[0]?.modifiedIndex !== null;
   }

@@ -38,6 +38,7 @@ export class Replica {
     this.#index = applied.index;
     this.applier = new Applier(
       {
+        now: () => 0,
         store: this.store,
         cluster: this.cluster,
         ids: this.ids,

@@ -42,6 +42,14 @@ export {
   storedBytes,
   stringBytes,
 } from "../memory-cost.ts";
+export { secondsUntil } from "../node-extern.ts";
+export {
+  SESSIONS_LEVEL,
+  type Obstacle,
+  type OutcomeContent,
+  type StoredOutcome,
+  type WriteId,
+} from "../sessions/session-table.ts";
 export { sortInSlices } from "../sorted-runs.ts";
 export { STAT_NAMES } from "../stats.ts";
 export { LEASE_LIMITS, MANY_LEASES_LEVEL } from "../txn/leases.ts";

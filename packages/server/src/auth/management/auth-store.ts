@@ -9,7 +9,7 @@ import { compareText } from "@kv/shared/byte-strings";
 import { ErrorCode, EtcdError } from "@kv/store";
 import type { Proposal } from "../../entries/kinds.ts";
 import { newRequest, type Request } from "../../entries/v2/request.ts";
-import type { Server } from "../../api/server-api.ts";
+import type { RequestContext, Server } from "../../api/server-api.ts";
 import { AUTH_ENABLED_PATH, TOKEN_KEY_PATH } from "../../entries/auth-paths.ts";
 import { setAccessGuards } from "../../propose/access-guards.ts";
 import { AuthError } from "../accounts/auth-error.ts";
@@ -59,6 +59,12 @@ export interface GuardedPaths {
   /** Returns those that suffice for one entry, or null for all. */
   readonly of?: (entry: Proposal) => readonly string[] | null;
 }
+
+/** Returns the context of the proposal that completes a change, given the change's result. @internal */
+export type Completion<T = void> = (result: T) => RequestContext | undefined;
+
+/** A request to the store, and the context in which it is proposed. */
+type Fields = Partial<Request> & { readonly context?: RequestContext | undefined };
 
 /**
  * One member's view of the cluster's users, roles and enabled flag.
@@ -182,7 +188,7 @@ export class AuthStore extends AuthRecords {
    *
    * @throws {AuthError}
    */
-  async enable(): Promise<void> {
+  async enable(completion?: Completion): Promise<void> {
     const paths = [AUTH_ENABLED_PATH, `${USERS}/${ROOT_USER_NAME}`, GUEST_PATH];
     await Promise.all(paths.map((path) => this.#catchUp(path)));
     if (this.isEnabled) throw new AuthError("E_AUTH_CONFLICT", "already enabled");
@@ -193,14 +199,14 @@ export class AuthStore extends AuthRecords {
     const guest = isEtcd2 ? OPEN_GUEST_ROLE : emptyRole(GUEST_ROLE_NAME);
     if (!isEtcd2) await this.#maybeReplaceLeftoverGuest(guest);
     if (this.role(GUEST_ROLE_NAME) === null && this.takeover === null) await this.createRole(guest);
-    await this.#setSwitch("true");
+    await this.#setSwitch("true", completion?.());
   }
 
   /** @throws {AuthError} */
-  async disable(): Promise<void> {
+  async disable(completion?: Completion): Promise<void> {
     await this.#catchUp(AUTH_ENABLED_PATH);
     if (!this.isEnabled) throw new AuthError("E_AUTH_CONFLICT", "already disabled");
-    await this.#setSwitch("false");
+    await this.#setSwitch("false", completion?.());
   }
 
   /** Checks with a quorum read whether a user exists. */
@@ -210,23 +216,26 @@ export class AuthStore extends AuthRecords {
   }
 
   /** @throws {AuthError} */
-  async createUser(change: UserChange): Promise<User> {
+  async createUser(change: UserChange, completion?: Completion<User>): Promise<User> {
     const { name } = change;
     if (change.password === "") {
       throw new AuthError("E_AUTH_INVALID", `Cannot create user ${name} with an empty password`);
     }
     const password = await this.#passwords.hash(change.password);
     const user = withRootRole({ name, password, roles: change.roles });
-    const isNew = await this.#put(`${USERS}/${name}`, userJson(user), { exists: false });
+    const isNew = await this.#put(`${USERS}/${name}`, userJson(user), {
+      exists: false,
+      context: completion?.(user),
+    });
     if (!isNew) throw new AuthError("E_AUTH_CONFLICT", `User ${name} already exists.`);
     return user;
   }
 
   /** @throws {AuthError} */
-  async updateUser(change: UserChange): Promise<User> {
+  async updateUser(change: UserChange, completion?: Completion<User>): Promise<User> {
     const { name } = change;
     const password = change.password === "" ? null : await this.#passwords.hash(change.password);
-    return this.#replace(`${USERS}/${name}`, userJson, () => {
+    return this.#replace(`${USERS}/${name}`, userJson, completion, () => {
       const old = this.user(name);
       if (old === null) throw userNotFound(name);
       return changedUser(old, change, password);
@@ -234,26 +243,27 @@ export class AuthStore extends AuthRecords {
   }
 
   /** @throws {AuthError} */
-  async deleteUser(name: string): Promise<void> {
+  async deleteUser(name: string, completion?: Completion): Promise<void> {
     if (name === ROOT_USER_NAME) {
       await this.#catchUp(AUTH_ENABLED_PATH);
       if (this.isEnabled)
         throw new AuthError("E_AUTH_FORBIDDEN", "Cannot delete root user while auth is enabled.");
     }
-    const wasThere = await this.#delete(`${USERS}/${name}`);
+    const wasThere = await this.#delete(`${USERS}/${name}`, completion?.());
     // etcd 2.3.8 omits the full stop here, unlike elsewhere.
     if (!wasThere) throw new AuthError("E_AUTH_NOT_FOUND", `User ${name} does not exist`);
   }
 
   /** An empty guest role also replaces a leftover one, which lets a client deny guests at feature level 0. @throws {AuthError} */
-  async createRole(role: Role): Promise<void> {
+  async createRole(role: Role, completion?: Completion): Promise<void> {
     checkIsNotRoot(role.name);
     checkPatterns(role);
     if (role.ranges?.length) throw new AuthError("E_AUTH_INVALID", "Only the v3 API can grant key ranges.");
-    const isNew = await this.#put(`${ROLES}/${role.name}`, roleJson(role), { exists: false });
+    const context = completion?.();
+    const isNew = await this.#put(`${ROLES}/${role.name}`, roleJson(role), { exists: false, context });
     if (isNew) return;
     const deniesGuests = role.name === GUEST_ROLE_NAME && isEmpty(role.permissions);
-    if (deniesGuests && (await this.#maybeReplaceLeftoverGuest(role))) return;
+    if (deniesGuests && (await this.#maybeReplaceLeftoverGuest(role, context))) return;
     throw new AuthError("E_AUTH_CONFLICT", `Role ${role.name} already exists.`);
   }
 
@@ -261,23 +271,23 @@ export class AuthStore extends AuthRecords {
    * Replaces the guest role if an earlier `enable` has left it behind: it has had full access since its creation, and auth
    * has been disabled since. An operator's grant would have modified it. Returns whether it was replaced.
    */
-  async #maybeReplaceLeftoverGuest(role: Role): Promise<boolean> {
+  async #maybeReplaceLeftoverGuest(role: Role, context?: RequestContext): Promise<boolean> {
     const { store } = this.#server.localState;
     const [guest, flag] = [store.peekNode(GUEST_PATH), store.peekNode(AUTH_ENABLED_PATH)];
     if (guest === null || flag === null || this.isEnabled) return false;
     const isUntouched =
       guest.createdIndex === guest.modifiedIndex && OPEN_GUEST_RECORDS.includes(guest.value);
     if (!isUntouched || guest.modifiedIndex > flag.modifiedIndex) return false;
-    const swap = { val: roleJson(role), prevExist: true, prevValue: guest.value };
+    const swap = { val: roleJson(role), prevExist: true, prevValue: guest.value, context };
     return this.#succeeds("PUT", GUEST_PATH, swap, ErrorCode.CompareFailed, ErrorCode.KeyNotFound);
   }
 
   /** @throws {AuthError} */
-  async updateRole(change: Role): Promise<Role> {
+  async updateRole(change: Role, completion?: Completion<Role>): Promise<Role> {
     const { name } = change;
     checkIsNotRoot(name);
     checkPatterns(change);
-    return this.#replace(`${ROLES}/${name}`, roleJson, () => {
+    return this.#replace(`${ROLES}/${name}`, roleJson, completion, () => {
       const old = this.role(name);
       if (old === null) throw roleNotFound(name);
       return changedRole(old, change);
@@ -290,11 +300,11 @@ export class AuthStore extends AuthRecords {
    *
    * @throws {AuthError}
    */
-  async deleteRole(name: string): Promise<void> {
+  async deleteRole(name: string, completion?: Completion): Promise<void> {
     checkIsNotRoot(name);
     await this.#catchUp(`${ROLES}/${name}`);
     await this.#revokeFromAll(name, () => true);
-    const wasThere = await this.#delete(`${ROLES}/${name}`);
+    const wasThere = await this.#delete(`${ROLES}/${name}`, completion?.());
     await this.#revokeFromAll(name, () => this.role(name) === null);
     if (!wasThere) throw new AuthError("E_AUTH_NOT_FOUND", `Role ${name} doesn't exist.`);
   }
@@ -318,13 +328,19 @@ export class AuthStore extends AuthRecords {
    * Updates a record with compare-and-swap. `change` runs first as validation, so that a rejected change
    * creates no directories, and again afterwards on the current state.
    */
-  async #replace<T>(path: string, json: (value: T) => string, change: () => T): Promise<T> {
+  async #replace<T>(
+    path: string,
+    json: (value: T) => string,
+    completion: Completion<T> | undefined,
+    change: () => T,
+  ): Promise<T> {
     await this.#catchUp(path);
     change();
     await this.#ensureDirectories();
     for (;;) {
       const changed = change();
-      const swap = { val: json(changed), prevExist: true, prevValue: this.#server.peek(path) ?? "" };
+      const prevValue = this.#server.peek(path) ?? "";
+      const swap = { val: json(changed), prevExist: true, prevValue, context: completion?.(changed) };
       if (await this.#succeeds("PUT", path, swap, ErrorCode.CompareFailed, ErrorCode.KeyNotFound))
         return changed;
       // A concurrent change won. If it was a delete, the next `change` throws.
@@ -336,8 +352,9 @@ export class AuthStore extends AuthRecords {
    * Writes the enabled flag. Recreates the directories if needed, because a gateway's etcd may have been
    * restored to before they existed.
    */
-  async #setSwitch(value: "true" | "false"): Promise<void> {
-    while (!(await this.#put(AUTH_ENABLED_PATH, value, { exists: true }))) this.#hasDirectories = false;
+  async #setSwitch(value: "true" | "false", context?: RequestContext): Promise<void> {
+    while (!(await this.#put(AUTH_ENABLED_PATH, value, { exists: true, context })))
+      this.#hasDirectories = false;
   }
 
   /** Performs a quorum read, after which the local record is up to date. */
@@ -346,17 +363,21 @@ export class AuthStore extends AuthRecords {
   }
 
   /** Returns false if the `exists` precondition fails. */
-  async #put(path: string, value: string, { exists }: { readonly exists: boolean }): Promise<boolean> {
+  async #put(
+    path: string,
+    value: string,
+    { exists, context }: { readonly exists: boolean } & Pick<Fields, "context">,
+  ): Promise<boolean> {
     await this.#ensureDirectories();
     const failure = exists ? ErrorCode.KeyNotFound : ErrorCode.KeyExists;
-    return this.#succeeds("PUT", path, { val: value, prevExist: exists }, failure);
+    return this.#succeeds("PUT", path, { val: value, prevExist: exists, context }, failure);
   }
 
   /** Returns false if the record did not exist. */
-  async #delete(path: string): Promise<boolean> {
+  async #delete(path: string, context?: RequestContext): Promise<boolean> {
     await this.#ensureDirectories();
     // `prevExist` has no effect, but matches etcd's entry.
-    return this.#succeeds("DELETE", path, { prevExist: true }, ErrorCode.KeyNotFound);
+    return this.#succeeds("DELETE", path, { prevExist: true, context }, ErrorCode.KeyNotFound);
   }
 
   async #ensureDirectories(): Promise<void> {
@@ -372,11 +393,11 @@ export class AuthStore extends AuthRecords {
   async #succeeds(
     method: Request["method"],
     path: string,
-    fields: Partial<Request>,
+    { context, ...fields }: Fields,
     ...expectedErrors: ErrorCode[]
   ): Promise<boolean> {
     try {
-      await this.#server.do(Object.assign(newRequest(method, path), fields));
+      await this.#server.do(Object.assign(newRequest(method, path), fields), context);
       return true;
     } catch (error) {
       if (error instanceof EtcdError && expectedErrors.includes(error.errorCode)) return false;

@@ -2,6 +2,7 @@
 // because the v2 API and its implementations never see it.
 
 import type { Lease, LeaseFailure, StoreEvent, Transaction, TxnResult } from "@kv/store";
+import type { OnceTag } from "../once/once-tag.ts";
 
 /** The longest TTL of a key in a transaction, in seconds: 68 years. It keeps expirations within 64-bit nanoseconds. */
 export const KEY_TTL_MAX: number = 2 ** 31 - 1;
@@ -16,7 +17,7 @@ export interface LeaseOp {
   readonly owner: string | null;
 }
 
-/** A TXN request. `reads` is not replicated: only the member that proposed the request executes them. */
+/** A TXN request. `reads` is replicated only in `once`. Otherwise only the proposer executes them. */
 export interface TxnRequest extends Transaction {
   readonly method: "TXN";
   /** The unsigned halves of the 64-bit ID. 0 until the request is proposed. */
@@ -25,6 +26,8 @@ export interface TxnRequest extends Transaction {
   time: bigint;
   /** Applied before the transaction. Each succeeds or fails on its own, so that renewals can share an entry. */
   readonly leaseOps: readonly LeaseOp[];
+  /** Set if the request belongs to a write with an ID. @internal */
+  once?: OnceTag;
 }
 
 /** The result of an applied TXN request. */

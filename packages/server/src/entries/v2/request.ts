@@ -1,6 +1,8 @@
 // The request record that is proposed, replicated and applied for every write. It is encoded as etcd's
 // `Request` by request-codec.ts.
 
+import type { OnceTag } from "../once/once-tag.ts";
+
 /**
  * An unsigned 64-bit integer: a number if it is a safe integer, otherwise a bigint. Compare with `===` and
  * `<`, and format with a template literal.
@@ -63,6 +65,8 @@ export interface Request {
    * @internal
    */
   measured?: { readonly val: string; readonly costBytes: number };
+  /** Set if the request belongs to a write with an ID. @internal */
+  once?: OnceTag;
 }
 
 /** Creates a request with all other fields at their zero values. */

@@ -9,6 +9,7 @@ import {
   type FlatTxnResponse,
   type PutRequest,
 } from "@kv/store/internal";
+import type { OnceTag } from "../once/once-tag.ts";
 
 export interface V3Grant {
   readonly id: string | null;
@@ -38,6 +39,8 @@ export interface V3Request extends V3Body {
   /** The unsigned halves of the 64-bit ID. 0 until the request is proposed. */
   idHigh: number;
   idLow: number;
+  /** Set if the request belongs to a write with an ID. @internal */
+  once?: OnceTag;
 }
 
 /** The result of an applied V3 request. A string is the reason why it had no effect. */

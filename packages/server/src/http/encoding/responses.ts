@@ -7,6 +7,7 @@ import type { HttpHeaders, HttpResponse } from "@kv/rafthttp/http";
 import { KEYS_NAMESPACE } from "../../entries/v2/request.ts";
 import { quotedText } from "./quoted-text.ts";
 import { SLICE_UNITS } from "../../scheduling/time-slicing.ts";
+import type { KvError } from "../../errors/kv-error.ts";
 import { errorStatus, withRejection } from "../../errors/rejection.ts";
 
 /** The JSON Content-Type header. */
@@ -84,7 +85,10 @@ export function internalError(headers: HttpHeaders = []): HttpResponse {
  * Returns the response for a failed key request. It is asynchronous only for a very long cause, such as two
  * 10 MB values in a failed compare.
  */
-export function keyErrorResponse(error: EtcdError, clusterId: string): HttpResponse | Promise<HttpResponse> {
+export function keyErrorResponse(
+  error: EtcdError | KvError,
+  clusterId: string,
+): HttpResponse | Promise<HttpResponse> {
   const status = errorStatus(error);
   const headers = withRejection(
     [JSON_TYPE, clusterIdHeader(clusterId), ["X-Etcd-Index", String(error.index)]],
@@ -95,24 +99,24 @@ export function keyErrorResponse(error: EtcdError, clusterId: string): HttpRespo
 }
 
 /** Serializes a key error as one line, without the store namespace in its cause. */
-export function keyErrorJson(error: EtcdError): string {
+export function keyErrorJson(error: EtcdError | KvError): string {
   const cause = causeOf(error);
   const causeMember = cause === "" ? "" : `,"cause":${quoteJson(cause)}`;
   return `${beforeCause(error)}${causeMember}${afterCause(error)}`;
 }
 
-async function keyErrorChunks(error: EtcdError): Promise<readonly (string | Uint8Array)[]> {
+async function keyErrorChunks(error: EtcdError | KvError): Promise<readonly (string | Uint8Array)[]> {
   return [`${beforeCause(error)},"cause":`, ...(await quotedText(causeOf(error))), afterCause(error)];
 }
 
-function causeOf({ etcdCause }: EtcdError): string {
+function causeOf({ etcdCause }: EtcdError | KvError): string {
   return etcdCause.startsWith(KEYS_NAMESPACE) ? etcdCause.slice(KEYS_NAMESPACE.length) : etcdCause;
 }
 
-function beforeCause(error: EtcdError): string {
+function beforeCause(error: EtcdError | KvError): string {
   return `{"errorCode":${error.errorCode},"message":${quoteJson(error.message)}`;
 }
 
-function afterCause(error: EtcdError): string {
+function afterCause(error: EtcdError | KvError): string {
   return `,"index":${error.index}}\n`;
 }

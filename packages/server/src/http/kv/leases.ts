@@ -5,6 +5,7 @@ import type { Lease } from "@kv/store";
 import { LEASE_LIMITS, RESULT_KEY_BYTES } from "@kv/store/internal";
 import { z } from "zod";
 import { audit } from "../../auth/access/audit-record.ts";
+import { pendingWriteOf } from "../../propose/pending-write.ts";
 import { leaseError } from "../../propose/lease-errors.ts";
 import type { GatewayServer, MemberServer } from "../../api/server-api.ts";
 import type { LeaseService, LeaseStatus } from "../../api/txn-api.ts";
@@ -76,6 +77,7 @@ export function leaseRoutes(reads: LocalReads): Route<MemberServer>[] {
       access: "caller",
       audit: "deleted",
       responses: () => ({ 200: z.object({ id: z.string(), index: z.int() }) }),
+      replay: (call, { index }) => call.json({ id: call.param, index }),
       handle: (call, _, server) => revoke(call, server),
     }),
     route({
@@ -104,6 +106,7 @@ export function leaseRoutes(reads: LocalReads): Route<MemberServer>[] {
       audit: null,
       body: jsonBody(grantBody),
       responses: () => ({ 201: leaseSchema() }),
+      replay: (call, { lease }) => call.json({ ...lease }, 201),
       handle: (call, { body }, { leases }) => grant(call, leases, body.ttl),
     }),
     route({
@@ -155,7 +158,7 @@ async function revoke(call: RouteCall, server: MemberServer): Promise<HttpRespon
 async function revokeAll(call: RouteCall, usage: UsageService, user: string): Promise<HttpResponse> {
   audit(call.request, { details: { user } });
   await call.readBarrier();
-  const revoked = await usage.revokeLeasesOf(user);
+  const revoked = await usage.revokeLeasesOf(user, pendingWriteOf(call.request)?.context());
   // A deleted user can still own leases, so only a name without any can be a misspelling.
   if (revoked === 0) requireUser(call, user);
   audit(call.request, { details: { user, revoked } });

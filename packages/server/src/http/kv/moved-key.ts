@@ -7,6 +7,7 @@ import type { Request } from "../../entries/v2/request.ts";
 import { COMPARE } from "../../entries/v3/key-messages.ts";
 import { KvError } from "../../errors/kv-error.ts";
 import { rejection, rejectionReasonOf } from "../../errors/rejection.ts";
+import { preparing } from "../../propose/pending-write.ts";
 import { clientKey } from "../../streams/node-json.ts";
 import type { RouteCall } from "../routing/route-call.ts";
 import type { MemberServer, Server } from "../../api/server-api.ts";
@@ -69,7 +70,7 @@ export async function writeMoved(
       if (put === undefined)
         return await remove(call, server, home, request.prevIndex === 0 ? null : modRevision);
       if (attempt > 0 || file === null || call.store.peekNode(home)?.children?.size !== 1) return await put();
-      await maybeMoveUp(call, server, home, path, file);
+      await preparing(call.request, () => maybeMoveUp(call, server, home, path, file));
     } catch (error) {
       if (!mayHaveMoved(error) || (conditions === null && error.errorCode === ErrorCode.KeyNotFound))
         throw error;

@@ -100,6 +100,8 @@ export function rawRoutes(deps: RouteDeps, reads: LocalReads, member: MemberServ
       query: putQuery,
       body: RAW_BODY,
       responses: () => ({ 201: null, 204: null }),
+      replay: (call, { event, index }) =>
+        putResponse(call, server, { isCreated: event?.prevNode === null, modifiedIndex: index }),
       handle: (call, { query, body }) => put(call, query, body, deps),
     }),
     route({
@@ -108,6 +110,7 @@ export function rawRoutes(deps: RouteDeps, reads: LocalReads, member: MemberServ
       id: "deleteValue",
       summary: "Delete a value",
       responses: () => ({ 204: null }),
+      replay: (call, { index }) => deleteResponse(call, index),
       handle: (call) => remove(call, deps),
     }),
   ];
@@ -180,9 +183,13 @@ async function put(
   if (ttl !== undefined) request.expiration = now() + BigInt(ttl) * 1_000_000_000n;
   const write = (): Promise<Written> =>
     lease === undefined ? execute(call, request, server) : attach(call, request, lease, server);
-  const { isCreated, modifiedIndex } = await writeIf(call, request, server, write).catch((error: unknown) =>
+  const written = await writeIf(call, request, server, write).catch((error: unknown) =>
     writeMoved(call, request, server, error, write),
   );
+  return putResponse(call, server, written);
+}
+
+function putResponse(call: RouteCall, server: Server, { isCreated, modifiedIndex }: Written): HttpResponse {
   const headers = call.headers([etagOf(server.clusterId, modifiedIndex)], modifiedIndex);
   return { status: isCreated ? 201 : 204, headers, body: null };
 }
@@ -192,7 +199,11 @@ async function remove(call: RouteCall, { server }: RouteDeps): Promise<HttpRespo
   const done = await writeIf(call, request, server, () => execute(call, request, server)).catch(
     (error: unknown) => writeMoved(call, request, server, error),
   );
-  return { status: 204, headers: call.headers([], done.modifiedIndex), body: null };
+  return deleteResponse(call, done.modifiedIndex);
+}
+
+function deleteResponse(call: RouteCall, index: number): HttpResponse {
+  return { status: 204, headers: call.headers([], index), body: null };
 }
 
 async function decodeValue(request: Request, latin1: string): Promise<void> {

@@ -20,6 +20,7 @@ export function tokenKeyRoutes(): Route<MemberServer>[] {
       access: "root",
       audit: "changed",
       responses: () => ({ 200: z.object({}) }),
+      replay: (call) => call.json({}),
       handle: (call, _, server) => rotate(call, server),
     }),
   ];

@@ -2,12 +2,14 @@
 
 import type { HttpResponse } from "@kv/rafthttp/http";
 import { assert } from "@kv/shared/assert";
-import type { NodeExtern, Transaction, TxnResult } from "@kv/store";
+import { EtcdError, type NodeExtern, type Transaction, type TxnResult } from "@kv/store";
 import { valueLengthOf } from "@kv/store/internal";
 import { z } from "zod";
 import { auditOf } from "../../auth/access/audit-record.ts";
 import { overwrittenFiles, type MemoryHolder } from "../../memory/memory-holder.ts";
 import { chunksOf, nodeParts } from "../../streams/chunks.ts";
+import type { Outcome } from "../../entries/once/outcome.ts";
+import { pendingWriteOf } from "../../propose/pending-write.ts";
 import { leaseError } from "../../propose/lease-errors.ts";
 import type { LeaseService, TxnService } from "../../api/txn-api.ts";
 import { TXN_MAX_BYTES } from "../../entries/txn/txn-size.ts";
@@ -37,6 +39,7 @@ export function txnRoutes(txn: TxnService, leases: LeaseService | null): Route[]
       query: z.strictObject({ stale: staleFlag }),
       body: jsonBody(txnBody, TXN_MAX_BYTES),
       responses: (schemas) => ({ 200: schemas.TxnResult, default: schemas.TxnError }),
+      replay,
       handle: (call, { query, body }) => serve(call, txn, leases, body, query.stale),
     }),
   ];
@@ -65,12 +68,21 @@ async function serve(
   let owner = leaseUserOf(call.caller.identity);
   if (owner !== null && leases !== null && txn.writes.some(({ lease }) => lease !== null))
     owner = await authorizeAttach(call, leases, new Set(txn.writes.flatMap(({ lease }) => lease ?? [])));
+  const write = pendingWriteOf(call.request);
+  if (write !== undefined) write.checkCount = txn.checks.length;
   const result = await service.commit(owner === null ? txn : withOwner(txn, owner), call.request);
   if (record !== undefined && result.failure === null) {
     record.index = result.index;
     record.keys = result.writes.map(({ path }) => clientKey(path)); // an append now has its name
   }
   return respond(call, txn, result);
+}
+
+function replay(call: RouteCall, { index, reads = [], writes = [], failure }: Outcome): HttpResponse {
+  if (failure === undefined) return respond(call, { writes: [] }, { index, reads, writes, failure: null });
+  const { part = "write", position = 0, errorCode, cause } = failure;
+  const reason = new EtcdError(errorCode, cause, index);
+  return respond(call, { writes: [] }, { index, reads, writes, failure: { part, position, reason } });
 }
 
 function withOwner({ checks, reads, writes }: Txn, owner: string): Txn {
@@ -89,7 +101,11 @@ function authorize(caller: Caller, { checks, reads, writes }: Txn): void {
     caller.require({ key: clientKey(path), isWrite: true, recursive });
 }
 
-function respond(call: RouteCall, txn: Txn, { index, reads, writes, failure }: TxnResult): HttpResponse {
+function respond(
+  call: RouteCall,
+  txn: Pick<Txn, "writes">,
+  { index, reads, writes, failure }: TxnResult,
+): HttpResponse {
   if (failure === null) {
     const written = writes.map(({ path, modifiedIndex }) => {
       const key = textJson("key", clientKey(path));

@@ -1,12 +1,15 @@
 // The routes that show who uses what: /kv/top, /kv/usage and /kv/quotas.
 // A user sees the directories that it may read recursively. Everything else requires root.
 
+import type { HttpResponse } from "@kv/rafthttp/http";
+import { ErrorCode, EtcdError } from "@kv/store";
 import { z } from "zod";
 import type { QuotaKind, QuotaStatus, UsageService } from "../../api/usage-api.ts";
 import { audit } from "../../auth/access/audit-record.ts";
 import { recordPath, USERS } from "../../auth/accounts/auth-records.ts";
 import { isPermitted, type Identity } from "../../auth/access/identity.ts";
 import type { KeyAccess } from "../../auth/accounts/role.ts";
+import { completing, pendingWriteOf } from "../../propose/pending-write.ts";
 import { clientRowsSchema } from "../../usage/client-rows.ts";
 import type { RouteCall } from "../routing/route-call.ts";
 import { cleanKey } from "../routing/coding.ts";
@@ -94,6 +97,7 @@ export function quotaRoutes(): Route<UsageService>[] {
         summary: `Remove the limit on ${what}; requires root and feature level 3`,
         audit: "deleted",
         responses: () => ({ 200: z.object({}) }),
+        replay: (call, { writes }) => removalResponse(call, kind, writes?.[0]?.modifiedIndex !== null),
         handle: (call, _, usage) => removeQuota(call, usage, kind),
       }),
     ]),
@@ -127,14 +131,22 @@ async function setQuota(call: RouteCall, usage: UsageService, kind: QuotaKind, l
   await call.readBarrier();
   // A quota for a misspelled name would protect nothing.
   if (kind === "leases") requireUser(call, name);
-  const quota = await usage.setQuota(kind, name, limit);
-  return call.json({ quota, unenforcedBy: [] });
+  const response = call.json({ quota: usage.statusWith(kind, name, limit), unenforcedBy: [] });
+  await usage.setQuota(kind, name, limit, completing(call.request, response));
+  return response;
 }
 
 async function removeQuota(call: RouteCall, usage: UsageService, kind: QuotaKind) {
   audit(call.request, { keys: null });
-  await usage.removeQuota(kind, quotaName(call, kind));
-  return call.json({});
+  const context = pendingWriteOf(call.request)?.context();
+  return removalResponse(call, kind, await usage.removeQuota(kind, quotaName(call, kind), context));
+}
+
+function removalResponse(call: RouteCall, kind: QuotaKind, wasSet: boolean): HttpResponse {
+  if (wasSet) return call.json({});
+  call.isAudited = false;
+  const cause = `no quota is set for ${quotaName(call, kind)}`;
+  return call.error(new EtcdError(ErrorCode.KeyNotFound, cause, call.store.index));
 }
 
 function quotaName({ param }: RouteCall, kind: QuotaKind): string {

@@ -2,6 +2,7 @@
 
 import type { HttpHandler, HttpHeaders, HttpResponse } from "@kv/rafthttp/http";
 import { ACCEPT_EXPOSED } from "../encoding/responses.ts";
+import { WRITE_ID_HEADER } from "../encoding/write-id.ts";
 
 const ANY = "*";
 
@@ -19,7 +20,7 @@ const OF_CORS = /^access-control-allow-(?:methods|origin|headers)$/i;
 
 const EXPOSE = [
   "Access-Control-Expose-Headers",
-  "X-Etcd-Index, X-Etcd-Cluster-Id, X-Raft-Index, X-Raft-Term, X-Kv-Rejected, X-Kv-Recovery-Epoch, X-Kv-Login, X-Kv-Log-Id",
+  "X-Etcd-Index, X-Etcd-Cluster-Id, X-Raft-Index, X-Raft-Term, X-Kv-Rejected, X-Kv-Recovery-Epoch, X-Kv-Login, X-Kv-Log-Id, X-Kv-Write",
 ] as const;
 
 /**
@@ -34,9 +35,11 @@ export function withCors(handler: HttpHandler, origins: readonly string[]): Http
     const allowed = headersOf(request.header("origin") ?? "");
     const response = handler(request);
     if (allowed === null) return response;
-    const exposed = request.header("accept") === ACCEPT_EXPOSED ? [...allowed, EXPOSE] : allowed;
+    const exposed = request.header("accept")?.startsWith(ACCEPT_EXPOSED) ? [...allowed, EXPOSE] : allowed;
     let headers = request.path === "/kv/watch" ? [...exposed, ALLOW_LAST_EVENT_ID] : exposed;
     if (request.path.startsWith("/kv/raw/")) headers = [...exposed, ...ALLOW_CONDITIONS];
+    if (request.header("access-control-request-headers")?.includes(WRITE_ID_HEADER))
+      headers = [...headers, ["Access-Control-Allow-Headers", WRITE_ID_HEADER]];
     return response instanceof Promise
       ? response.then((later) => withHeaders(later, headers))
       : withHeaders(response, headers);

@@ -3,7 +3,7 @@
 import type { HttpHeaders, HttpRequest, HttpResponse } from "@kv/rafthttp/http";
 import type { EtcdError } from "@kv/store";
 import type { Identity } from "../../auth/access/identity.ts";
-import { KvError } from "../../errors/kv-error.ts";
+import type { KvError } from "../../errors/kv-error.ts";
 import { KEYS_NAMESPACE } from "../../entries/v2/request.ts";
 import { clusterIdHeader, JSON_TYPE, withRecoveryEpoch } from "../encoding/responses.ts";
 import { Call } from "../call/call.ts";
@@ -57,7 +57,7 @@ export class RouteCall extends Call {
     const message = describeError(error, method !== "GET" && method !== "HEAD" && !this.isAtBarrier);
     const isPath = etcdCause === KEYS_NAMESPACE || etcdCause.startsWith(`${KEYS_NAMESPACE}/`);
     const cause = (isPath ? clientKey(etcdCause) : etcdCause).toWellFormed() || undefined;
-    const status = error instanceof KvError ? error.status : errorStatus(error);
+    const status = errorStatus(error);
     const constant = status === 401 ? [JSON_TYPE, ...challengeFor(this.request)] : JSON_HEADERS;
     return {
       status,

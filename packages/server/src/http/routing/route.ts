@@ -3,6 +3,7 @@
 import type { HttpRequest, HttpResponse } from "@kv/rafthttp/http";
 import type { EtcdError } from "@kv/store";
 import type { z } from "zod";
+import type { Outcome } from "../../entries/once/outcome.ts";
 import type { KvError } from "../../errors/kv-error.ts";
 import type { AuditAction } from "../call/audit-log.ts";
 import type { Access, CallDeps } from "../call/call.ts";
@@ -53,6 +54,11 @@ export interface Route<Service = void, Query = unknown, Body = unknown> {
   readonly body?: BodyFormat<Body>;
   /** Describes the responses. This is a function, so that the schemas cost nothing at startup. */
   readonly responses: (schemas: Schemas) => Responses;
+  /**
+   * Builds the response to a repeated write from the outcome of its entry. Without it, no proposal completes a write that
+   * has an ID, unless its context is from `completing`.
+   */
+  readonly replay?: (call: RouteCall, outcome: Outcome) => HttpResponse;
   /** Serves the route, or throws `EtcdError` or `KvError`. Null if the server lacks the service. */
   readonly handle: Handler<Service, Query, Body>["handle"] | null;
 }

@@ -8,6 +8,7 @@ import { cleanPath } from "@kv/store/internal";
 import { fromBodyError } from "../../errors/rejection.ts";
 import { auditOf } from "../../auth/access/audit-record.ts";
 import { KvError, KvErrorCode } from "../../errors/kv-error.ts";
+import { pendingWriteOf } from "../../propose/pending-write.ts";
 import { logAction } from "../call/audit-log.ts";
 import { hasBody } from "../call/drain-body.ts";
 import { markRoute } from "../call/request-meter.ts";
@@ -60,6 +61,9 @@ async function serve(
   { server, authorizer, logger }: RouteDeps,
 ): Promise<HttpResponse> {
   const { request } = call;
+  const { replay } = route;
+  const write = pendingWriteOf(request);
+  if (write !== undefined && replay !== undefined) write.replay = (outcome) => replay(call, outcome);
   let upload: Upload | null = null;
   try {
     // The key is noted first, so that a wrong password is recorded with it.
@@ -76,8 +80,10 @@ async function serve(
       const isSmall = Number(request.header("content-length")) < BUDGETED_BODY_BYTES; // false if unknown
       if (!isSmall) upload = new Upload(request, format.limitBytes);
       try {
-        const text = upload?.latin1() ?? request.latin1(format.limitBytes);
-        body = format.parse(typeof text === "string" ? text : await text);
+        const pending = upload?.latin1() ?? request.latin1(format.limitBytes);
+        const text = typeof pending === "string" ? pending : await pending;
+        write?.addBody(text);
+        body = format.parse(text);
       } catch (error) {
         rejectBody(error, format);
       }

@@ -8,15 +8,21 @@ import { quoteJson } from "@kv/store/internal";
 import type { z } from "zod";
 import { audit } from "../../auth/access/audit-record.ts";
 import { AuthError, type AuthErrorCode } from "../../auth/accounts/auth-error.ts";
-import { roleNotFound, userNotFound, type AuthStore } from "../../auth/management/auth-store.ts";
+import {
+  roleNotFound,
+  userNotFound,
+  type AuthStore,
+  type Completion,
+} from "../../auth/management/auth-store.ts";
 import { decodeJson } from "../../auth/accounts/go-json.ts";
 import type { Authorizer } from "../../auth/authorizer.ts";
 import { isEmpty } from "../../auth/accounts/permissions.ts";
 import { roleSchema, userChangeSchema } from "../../auth/accounts/record-schemas.ts";
-import { roleJson } from "../../auth/accounts/role.ts";
+import { roleJson, type Role } from "../../auth/accounts/role.ts";
 import { userJson, type User } from "../../auth/accounts/user.ts";
 import type { Server } from "../../api/server-api.ts";
 import { isLowerRelease } from "../../cluster/versions.ts";
+import { completing } from "../../propose/pending-write.ts";
 import { logChange } from "../call/audit-log.ts";
 import {
   clusterIdHeader,
@@ -93,8 +99,9 @@ export class AuthHandler {
         return isUser ? this.#putUser(request, name) : this.#putRole(request, name);
       await drainBody(request);
       await confirmRoot(this.#authorizer, this.#server, request);
-      await (isUser ? this.#store.deleteUser(name) : this.#store.deleteRole(name));
-      return this.#empty();
+      return applyChange(request, this.#empty, (completion) =>
+        isUser ? this.#store.deleteUser(name, completion) : this.#store.deleteRole(name, completion),
+      );
     });
   }
 
@@ -103,9 +110,9 @@ export class AuthHandler {
     return this.#asRoot(request, ITEM_METHODS, async () => {
       await drainBody(request);
       await confirmRoot(this.#authorizer, this.#server, request);
-      if (request.method === "PUT") await this.#store.enable();
-      else await this.#store.disable();
-      return this.#empty();
+      return applyChange(request, this.#empty, (completion) =>
+        request.method === "PUT" ? this.#store.enable(completion) : this.#store.disable(completion),
+      );
     });
   }
 
@@ -152,14 +159,19 @@ export class AuthHandler {
     const { roles, grant, revoke } = change;
     audit(request, { details: { roles, grant, revoke, setsPassword: change.password !== "" } });
     const hasRoles = (change.roles ?? []).length > 0;
+    const put = (status: number, operation: "createUser" | "updateUser"): Promise<HttpResponse> =>
+      applyChange<User>(
+        request,
+        (user) => this.#json(status, userJson({ ...user, password: "" })),
+        (completion) => this.#store[operation](change, completion),
+      );
     if (change.grant.length > 0 || change.revoke.length > 0) {
       if (hasRoles) return this.#message(400, "User JSON contains both roles and grant/revoke");
-      return this.#userResponse(200, await this.#store.updateUser(change));
+      return put(200, "updateUser");
     }
     // etcd returns 200 here, not 201
-    if (hasRoles) return this.#userResponse(200, await this.#store.createUser(change));
-    if (await this.#store.hasUser(name)) return this.#userResponse(200, await this.#store.updateUser(change));
-    return this.#userResponse(201, await this.#store.createUser(change));
+    if (hasRoles) return put(200, "createUser");
+    return (await this.#store.hasUser(name)) ? put(200, "updateUser") : put(201, "createUser");
   }
 
   #getRole(name: string): HttpResponse {
@@ -177,13 +189,14 @@ export class AuthHandler {
     const isNew =
       (role.grant === null || isEmpty(role.grant)) && (role.revoke === null || isEmpty(role.revoke));
     if (isNew) {
-      await this.#store.createRole(role);
-      return this.#json(201, roleJson(role));
+      const created = (): HttpResponse => this.#json(201, roleJson(role));
+      return applyChange(request, created, (completion) => this.#store.createRole(role, completion));
     }
     if (!isEmpty(role.permissions)) {
       return this.#message(400, "Role JSON contains both permissions and grant/revoke");
     }
-    return this.#json(200, roleJson(await this.#store.updateRole(role)));
+    const updated = (result: Role): HttpResponse => this.#json(200, roleJson(result));
+    return applyChange(request, updated, (completion) => this.#store.updateRole(role, completion));
   }
 
   /** Serializes a user with the roles that exist. */
@@ -193,17 +206,11 @@ export class AuthHandler {
     return `{"user":${quoteJson(user.name)}${rolesMember}}`;
   }
 
-  #userResponse(status: number, user: User): HttpResponse {
-    return this.#json(status, userJson({ ...user, password: "" }));
-  }
-
   #json(status: number, json: string): HttpResponse {
     return { status, headers: this.#headers, body: `${json}\n` };
   }
 
-  #empty(): HttpResponse {
-    return { status: 200, headers: this.#headers, body: null };
-  }
+  readonly #empty = (): HttpResponse => ({ status: 200, headers: this.#headers, body: null });
 
   #message(status: number, message: string): HttpResponse {
     return messageResponse(status, message, [clusterIdHeader(this.#server.clusterId)]);
@@ -223,6 +230,15 @@ export class AuthHandler {
     }
     return internalError(withRejection([clusterIdHeader(this.#server.clusterId)], error));
   }
+}
+
+/** Makes a change. If the request has a write ID, the change's entry records the response for its repeats. */
+async function applyChange<T = void>(
+  request: HttpRequest,
+  respond: (result: T) => HttpResponse,
+  change: (completion: Completion<T>) => Promise<T>,
+): Promise<HttpResponse> {
+  return respond(await change((result) => completing(request, respond(result))));
 }
 
 /**

@@ -9,10 +9,12 @@ import { audit } from "../../../auth/access/audit-record.ts";
 import type { Authorizer } from "../../../auth/authorizer.ts";
 import { unauthorized } from "../../call/caller.ts";
 import type { ReaderBudget } from "../../call/reader-budget.ts";
-import type { Server } from "../../../api/server-api.ts";
+import { resultOf, type Server } from "../../../api/server-api.ts";
+import { newRequest } from "../../../entries/v2/request.ts";
 import type { Result } from "../../../entries/v2/result.ts";
 import { measureInSlices } from "../../../entries/write-cost.ts";
 import { AccessChangedError, accessGuardsOf, setAccessGuards } from "../../../propose/access-guards.ts";
+import { pendingWriteOf } from "../../../propose/pending-write.ts";
 import type { CallDeps } from "../../call/call.ts";
 import {
   clusterIdHeader,
@@ -41,6 +43,7 @@ import { compactionFloor } from "../../../api/compaction-floor.ts";
 import { runSliced } from "../../../scheduling/time-slicing.ts";
 import { Reauthorizer } from "../../../streams/reauthorizer.ts";
 import { FanOut } from "./fan-out.ts";
+import { resultOfRepeat } from "./repeated-write.ts";
 import { identifyIfStalled } from "./stalled-form.ts";
 import { successHeaders } from "./success-headers.ts";
 import { WatchBody } from "./watch.ts";
@@ -95,6 +98,7 @@ export class KeysHandler {
   /** Handles a request. `key` is the decoded, clean path after `/v2/keys`. */
   handle(request: HttpRequest, key: string): HttpResponse | Promise<HttpResponse> {
     auditKey(request, key);
+    this.#expectRepeat(request, null);
     switch (request.method) {
       case "GET":
       case "HEAD":
@@ -193,6 +197,7 @@ export class KeysHandler {
     form: string | null,
   ): HttpResponse | Promise<HttpResponse> {
     const raw = { method, key, query: http.query, form };
+    if (method !== "GET") pendingWriteOf(http)?.addBody(form ?? "");
     try {
       if (isLongKeyRequest(raw)) return this.#runInSlices(http, raw);
       return this.#runParsed(http, method, key, parseKeyRequest(raw, this.#deps.now));
@@ -217,6 +222,7 @@ export class KeysHandler {
     key: string,
     parsed: KeyRequest,
   ): HttpResponse | Promise<HttpResponse> {
+    this.#expectRepeat(http, parsed);
     if (parsed.request.refresh === true && method === "PUT") audit(http, HEARTBEAT);
     if (method === "GET" && parsed.request.quorum) return this.#quorumRead(http, parsed, key);
     // A request has guards without authentication if that was disabled during its upload.
@@ -332,11 +338,25 @@ export class KeysHandler {
       if (!(result instanceof Promise)) return this.#succeed(http, parsed, result, counts, startMs);
       return result.then(
         (done) => this.#succeed(http, parsed, done, counts, startMs),
-        (error: unknown) => this.#fail(this.#visibleError(http, parsed, error), counts),
+        (error: unknown) =>
+          this.#fail(this.#visibleError(http, parsed, error), isRepeat(http) ? null : counts),
       );
     } catch (error) {
       return this.#fail(error, counts);
     }
+  }
+
+  /** Says how to respond if the request has a write ID that has an outcome. `parsed` is null until the form is read. */
+  #expectRepeat(http: HttpRequest, parsed: KeyRequest | null): void {
+    const write = pendingWriteOf(http);
+    if (write === undefined) return;
+    write.checkCount = 0;
+    write.replay = (outcome) => {
+      const result = resultOfRepeat(outcome, parsed?.request ?? null);
+      const known = parsed ?? { request: newRequest("PUT", ""), noValueOnSuccess: false };
+      if (result instanceof EtcdError) return this.#reject(this.#visibleError(http, known, result));
+      return this.#respond(http, known, resultOf(result));
+    };
   }
 
   /** Checks after a write, so that a lagging member has applied every earlier revocation. */
@@ -460,6 +480,10 @@ export class KeysHandler {
       error: String(error),
     });
   }
+}
+
+function isRepeat(http: HttpRequest): boolean {
+  return pendingWriteOf(http)?.verdict?.kind === "repeated";
 }
 
 /** Returns the key as sent. */

@@ -1,4 +1,4 @@
-// Unique IDs for the recipes. Browsers offer crypto.randomUUID only on HTTPS origins and localhost.
+// Unique IDs. Browsers offer crypto.randomUUID only on HTTPS origins and localhost.
 
 /** Returns a version 4 UUID. */
 export function randomUuid(): string {

@@ -1,0 +1,40 @@
+// Numbers a client's writes, so that the cluster recognizes their repeats. See docs/reference/write-ids.md.
+
+import { randomUuid } from "../runtime/uuid.ts";
+
+/** A session ends at this distance from its oldest pending write, because the cluster keeps every outcome since that one. */
+const PENDING_SPAN_MAX = 4_096;
+
+/** One sequence of numbers. */
+export class WriteSession {
+  /** It ignores the client's `random` option, because two clients with one ID would get each other's outcomes. */
+  readonly id: string = randomUuid();
+  /** Set if the cluster has taken a new write for one of another user or process. */
+  isContested = false;
+  #next = 1;
+  /** Invariant: the lowest number in `#pending`, or `#next` if that is empty. */
+  #firstPending = 1;
+  readonly #pending = new Set<number>();
+
+  /** The lowest number whose call has not ended. The cluster drops a late copy of any lower one. */
+  get firstPending(): number {
+    return this.#firstPending;
+  }
+
+  /** Whether further writes need another session. */
+  get isSpent(): boolean {
+    return this.isContested || this.#next - this.#firstPending >= PENDING_SPAN_MAX;
+  }
+
+  /** Returns the number of a new write. */
+  begin(): number {
+    this.#pending.add(this.#next);
+    return this.#next++;
+  }
+
+  /** Call it when a write's call has ended, whatever its outcome. */
+  end(number: number): void {
+    this.#pending.delete(number);
+    while (this.#firstPending < this.#next && !this.#pending.has(this.#firstPending)) this.#firstPending++;
+  }
+}
