@@ -31,6 +31,9 @@ const LEADER_SEARCH_MAX_MS = 3_000;
 /** Bounds the delay that the leader probe adds to a failed command. */
 const LEADER_PROBE_MS = 500;
 
+/** Limits the repeats of one write in a command whose default timeout is minutes. */
+const WRITE_DEADLINE_MS = 30_000;
+
 const UNAUTHORIZED = 401;
 
 /** An open client and the command's deadline. */
@@ -115,9 +118,9 @@ export async function openSession(options: SessionOptions): Promise<Session> {
       timeoutMs,
       timeoutCovers: "head", // as in etcdctl, reading the body has no timeout
       rounds: 1, // as in etcdctl, which reports one failure per endpoint
-      writeDeadlineMs: totalTimeoutMs || Infinity,
-      // Like etcdctl, try the endpoints in turn, each for the full --timeout.
-      probeAfterMs: failsOver ? undefined : 0,
+      writeDeadlineMs: isTimeoutSet ? totalTimeoutMs || Infinity : WRITE_DEADLINE_MS,
+      // Like etcdctl, try the endpoints in turn, each for the full --timeout, unless a write would wait for minutes.
+      probeAfterMs: failsOver || (lists && writes) ? undefined : 0,
       // Allow the largest possible string, so that a million keys can be listed or exported.
       responseLimitBytes: constants.MAX_STRING_LENGTH,
       transport: sender,
@@ -141,7 +144,7 @@ export async function openSession(options: SessionOptions): Promise<Session> {
     if (usable !== client.endpoints) client = clientOf(usable);
   }
   // Prefer a member that has a leader. A partitioned member, or one with a hung disk, would hold the write
-  // until the timeout, and the write cannot be retried safely. If none is found, the write reports the error.
+  // until the timeout, and etcd cannot recognize a repeat. If none is found, the write reports the error.
   if (writes && client.endpoints.length > 1)
     await client.chooseEndpoint({ timeoutMs: Math.min(globals.timeoutMs || Infinity, LEADER_SEARCH_MAX_MS) });
   if (globals.debug) printer.note(`Cluster-Endpoints: ${client.endpoints.join(", ")}`);

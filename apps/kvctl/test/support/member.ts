@@ -39,6 +39,8 @@ export class TestMember {
   blocked: readonly string[] = [];
   /** The URL of every request. */
   readonly requests: string[] = [];
+  /** Whether the first response to each write is replaced with a gateway's timeout page. */
+  losesResponses = false;
   /** Answers prompts. Null means that there is no terminal. */
   confirm: Confirm | null = null;
   /** How far the member's clock is ahead of the test's. */
@@ -60,7 +62,14 @@ export class TestMember {
     this.server = server;
     const address = { host: "127.0.0.1", port: 0, tls: null, logger };
     const handler = clientHandler(server, { logger, now });
+    const answered = new Set<string | undefined>();
     const listener = await kvEngine((request) => {
+      const writeId =
+        request.method === "GET" ? undefined : request.header("x-kv-write-id")?.split(" ", 2).join();
+      if (this.losesResponses && writeId !== undefined && !answered.has(writeId)) {
+        answered.add(writeId);
+        return Promise.resolve(handler(request)).then(() => ({ status: 504, headers: [], body: "timeout" }));
+      }
       this.requests.push(`${request.path}?${request.query}`);
       const isBlocked = this.blocked.some((route) => request.path.startsWith(`/kv/${route}`));
       return isBlocked ? { status: 404, headers: [], body: "not found" } : handler(request);

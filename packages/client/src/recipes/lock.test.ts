@@ -270,8 +270,8 @@ describe("lock", () => {
 
     await time.run(lock(client, "/lock", { ttl: TTL, timeoutMs: 7_777 }));
 
-    // Create the key, find it, check its position, watch, and check again.
-    expect(requestedMs.filter((delayMs) => delayMs === 7_777)).toHaveLength(5);
+    // Ask about write IDs, create the key, find it, check its position, watch, and check again.
+    expect(requestedMs.filter((delayMs) => delayMs === 7_777)).toHaveLength(6);
     expect(requestedMs).not.toContain(9_999);
   });
 

@@ -290,7 +290,8 @@ test("applies timeoutMs to the first write and to later recreations", async () =
   await time.run(time.delay(10_000));
 
   expect(server.files.has("/web/1")).toBe(true);
-  expect(requestedMs.filter((delayMs) => delayMs === 7_777)).toHaveLength(2);
+  // The first write follows a question about write IDs.
+  expect(requestedMs.filter((delayMs) => delayMs === 7_777)).toHaveLength(3);
 });
 
 test("refreshes and deletes a long value without putting it in the URL", async () => {

@@ -121,7 +121,8 @@ test("stops holding writes when a slow endpoint responds, although all probes ti
 
   await time.run(client.keys.set("/a", "v"));
 
-  expect(time.nowMs - startMs).toBe(702);
+  // One round trip asks about write IDs.
+  expect(time.nowMs - startMs).toBe(2 * 702);
 });
 
 describe("with a hung endpoint", () => {
@@ -354,9 +355,10 @@ test("waits for the timeout without probing if probeAfterMs is 0", async () => {
     rounds: 1,
     onRequest: ({ path }) => requested.push(path),
   });
+  await members.time.run(client.keys.set("/first", "v"));
   members.setState(A, "hung");
 
   await expect(members.time.run(client.keys.set("/a", "v"))).rejects.toMatchObject({ code: "E_TIMEOUT" });
 
-  expect(requested).toEqual(["/v2/keys/a"]);
+  expect(requested).toEqual(["/v2/keys/first", "/v2/keys/a"]);
 });

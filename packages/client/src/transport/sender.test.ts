@@ -2,6 +2,8 @@ import { expect, test } from "vitest";
 import { Client } from "../client.ts";
 import type { Transport } from "./transport.ts";
 
+const notFound = () => ({ status: 404, header: () => null, body: (async function* () {})() });
+
 test.each([
   [{ reportsSending: true }, false],
   [{}, true],
@@ -10,7 +12,8 @@ test.each([
   async (flags, outcomeUnknown) => {
     const transport: Transport = {
       ...flags,
-      send: () => Promise.reject(new Error("reset")),
+      send: ({ method }) =>
+        method === "GET" ? Promise.resolve(notFound()) : Promise.reject(new Error("reset")),
       close: () => Promise.resolve(),
     };
     await using client = new Client({ transport, rounds: 1 });

@@ -39,7 +39,7 @@ export class ScriptedServer implements AsyncDisposable {
     const scripted = new ScriptedServer(server);
     server.on("request", (request, response) => {
       // Like etcd, the server knows no write IDs. The client's question about them takes no step.
-      if (request.method === "GET" && "x-kv-write-id" in request.headers)
+      if (request.method === "GET" && JSON.stringify(request.headers).includes("write-id"))
         return void response.writeHead(404).end();
       void readRequest(request).then((seen) => {
         const step = steps[Math.min(scripted.seen.length, steps.length - 1)];

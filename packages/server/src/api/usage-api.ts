@@ -1,5 +1,6 @@
 // The part of the `MemberServer` interface that reports who uses what, and manages quotas.
 
+import type { TxnResult } from "@kv/store";
 import type { RequestContext } from "./server-api.ts";
 import type { HttpRequest } from "@kv/rafthttp/http";
 
@@ -80,8 +81,8 @@ export interface UsageService {
   /** Returns the status that a quota would have with this limit. */
   statusWith(kind: QuotaKind, name: string, limit: number): QuotaStatus;
   setQuota(kind: QuotaKind, name: string, limit: number, context?: RequestContext): Promise<void>;
-  /** Returns false if there is no such quota. */
-  removeQuota(kind: QuotaKind, name: string, context?: RequestContext): Promise<boolean>;
+  /** The first write of the result has no index if there is no such quota. */
+  removeQuota(kind: QuotaKind, name: string, context?: RequestContext): Promise<TxnResult>;
   /** Revokes the leases that a user holds now, and returns their number. */
   revokeLeasesOf(user: string, context?: RequestContext): Promise<number>;
 }

@@ -2,7 +2,7 @@
 
 import { fetchPeerRoute } from "@kv/rafthttp/internal";
 import { assert } from "@kv/shared/assert";
-import { ErrorCode, EtcdError } from "@kv/store";
+import { ErrorCode, EtcdError, type TxnResult } from "@kv/store";
 import { LEASE_LIMITS, storedValueOf } from "@kv/store/internal";
 import type { Member, MemberServer, RequestContext } from "../api/server-api.ts";
 import { CLIENT_RATES } from "../api/usage-api.ts";
@@ -97,7 +97,7 @@ export class MemberUsage implements UsageService {
     await this.#writeQuota(kind, name, limit, context);
   }
 
-  removeQuota(kind: QuotaKind, name: string, context?: RequestContext): Promise<boolean> {
+  removeQuota(kind: QuotaKind, name: string, context?: RequestContext): Promise<TxnResult> {
     return this.#writeQuota(kind, name, null, context);
   }
 
@@ -122,19 +122,18 @@ export class MemberUsage implements UsageService {
     return revoked;
   }
 
-  /** Returns false if there was no quota to remove. */
   async #writeQuota(
     kind: QuotaKind,
     name: string,
     limit: number | null,
     context?: RequestContext,
-  ): Promise<boolean> {
+  ): Promise<TxnResult> {
     const { server, stack, random } = this.#deps;
     requireFeatureLevel(server, KV_LEVEL);
     const writes = quotaWrites(kind, name, limit, String(random(2 ** 47)));
     const { txn } = await stack.proposals.propose(newTxnRequest({ writes }), context ?? NO_CALLER);
     assert(txn.failure === null, "a quota is written unconditionally");
-    return txn.writes[0]?.modifiedIndex !== null;
+    return txn;
   }
 
   /** Returns null if the peer is unreachable or lacks the route, or if another process responds at its URL. */

@@ -190,10 +190,14 @@ test("aborts done() by signal if the item is deleted but the claim cannot be", a
   expect([...server.files.keys()].filter((key) => key.startsWith("/q/items/"))).toEqual([]);
 });
 
-test("does not retry put, and reports an unknown outcome", async () => {
-  const { time, connect } = simulate(1, { ...NO_FAULTS, broken: 1 });
+test("does not retry put on a server without write IDs, and reports an unknown outcome", async () => {
+  const { time, server, random, connect } = simulate(1, NO_FAULTS);
+  const network = new FaultyNetwork(server, time, random, NO_FAULTS);
+  const queue = new Queue(connect(network), "/q", { ttl: TTL });
+  await time.run(queue.put("one"));
+  network.faults = { ...NO_FAULTS, broken: 1 };
 
-  const putting = new Queue(connect(), "/q", { ttl: TTL }).put("one");
+  const putting = queue.put("two");
 
   await expect(time.run(putting)).rejects.toMatchObject({ code: "E_CONNECTION", outcomeUnknown: true });
 });

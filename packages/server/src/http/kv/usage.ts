@@ -9,6 +9,7 @@ import { audit } from "../../auth/access/audit-record.ts";
 import { recordPath, USERS } from "../../auth/accounts/auth-records.ts";
 import { isPermitted, type Identity } from "../../auth/access/identity.ts";
 import type { KeyAccess } from "../../auth/accounts/role.ts";
+import type { Outcome } from "../../entries/once/outcome.ts";
 import { completing, pendingWriteOf } from "../../propose/pending-write.ts";
 import { clientRowsSchema } from "../../usage/client-rows.ts";
 import type { RouteCall } from "../routing/route-call.ts";
@@ -97,7 +98,7 @@ export function quotaRoutes(): Route<UsageService>[] {
         summary: `Remove the limit on ${what}; requires root and feature level 3`,
         audit: "deleted",
         responses: () => ({ 200: z.object({}) }),
-        replay: (call, { writes }) => removalResponse(call, kind, writes?.[0]?.modifiedIndex !== null),
+        replay: (call, outcome) => removalResponse(call, kind, outcome),
         handle: (call, _, usage) => removeQuota(call, usage, kind),
       }),
     ]),
@@ -142,11 +143,15 @@ async function removeQuota(call: RouteCall, usage: UsageService, kind: QuotaKind
   return removalResponse(call, kind, await usage.removeQuota(kind, quotaName(call, kind), context));
 }
 
-function removalResponse(call: RouteCall, kind: QuotaKind, wasSet: boolean): HttpResponse {
-  if (wasSet) return call.json({});
+function removalResponse(
+  call: RouteCall,
+  kind: QuotaKind,
+  { index, writes }: Pick<Outcome, "index" | "writes">,
+): HttpResponse {
+  if (writes?.[0]?.modifiedIndex !== null) return call.json({});
   call.isAudited = false;
   const cause = `no quota is set for ${quotaName(call, kind)}`;
-  return call.error(new EtcdError(ErrorCode.KeyNotFound, cause, call.store.index));
+  return call.error(new EtcdError(ErrorCode.KeyNotFound, cause, index));
 }
 
 function quotaName({ param }: RouteCall, kind: QuotaKind): string {

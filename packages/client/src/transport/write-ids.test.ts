@@ -1,0 +1,263 @@
+import { expect, onTestFinished, test } from "vitest";
+import { SimulatedTime } from "../../test/support/simulation.ts";
+import { Client, ClientError } from "../index.ts";
+import type { ClientOptions, Transport } from "../index.ts";
+import { startTestServer } from "../testing/index.ts";
+import { FetchTransport } from "./fetch-transport.ts";
+import type { TransportRequest, TransportResponse } from "./transport.ts";
+
+type Forward = (changes?: Partial<TransportRequest>) => Promise<TransportResponse>;
+
+/** What the network does to the next write. */
+type Fault = (forward: Forward, request: TransportRequest) => Promise<TransportResponse>;
+
+const ID = "x-kv-write-id";
+
+const lose: Fault = async (forward) => {
+  await Array.fromAsync((await forward()).body);
+  throw new Error("reset");
+};
+const refuse: Fault = () => Promise.reject(new ClientError("E_UNREACHABLE", "refused"));
+
+function reply(status: number, body: object, headers: Record<string, string> = {}): Fault {
+  const text = JSON.stringify(body);
+  return async () => ({ status, header: (name) => headers[name] ?? null, body: new Response(text).body! });
+}
+
+/** A client of a real member. Its backoff takes no time, and `time` shows how long it would have taken. */
+async function start(options: ClientOptions = {}, featureLevel: 0 | 4 = 4) {
+  const server = await startTestServer({ featureLevel });
+  const direct = new FetchTransport();
+  const network = {
+    faults: [] as Fault[],
+    ids: [] as (string | undefined)[],
+    questionCount: 0,
+    dropsIdAt: "",
+  };
+  const send: Transport["send"] = (request) => {
+    const { [ID]: id, ...others } = request.headers;
+    const headers = request.endpoint === network.dropsIdAt ? others : request.headers;
+    const forward: Forward = (changes) =>
+      direct.send({ ...request, endpoint: server.url, headers, ...changes });
+    if (request.method === "GET") {
+      if (id !== undefined) network.questionCount++;
+      return forward();
+    }
+    network.ids.push(id);
+    return network.faults.shift()?.(forward, request) ?? forward();
+  };
+  const time = new SimulatedTime();
+  const clock = {
+    monotonicMs: () => time.nowMs,
+    after(delayMs: number, callback: () => void) {
+      if (delayMs > 5_000) return () => undefined;
+      const immediate = setImmediate(() => ((time.nowMs += delayMs), callback()));
+      return () => clearImmediate(immediate);
+    },
+  };
+  const transport = { send, close: () => Promise.resolve() };
+  const client = new Client({
+    endpoints: ["http://a"],
+    endpointOrder: "given",
+    transport,
+    clock,
+    ...options,
+  });
+  onTestFinished(() => client.close().then(() => server.close()));
+  const count = async (): Promise<number> => (await server.client.keys.find("/log"))?.node.nodes?.length ?? 0;
+  const append = () => client.keys.createInOrder("/log", "v");
+  return { server, client, network, time, count, append };
+}
+
+test.each<[string, (client: Client) => Promise<unknown>, unknown]>([
+  ["create", (client) => client.keys.create("/b", "v"), { action: "create", node: { value: "v" } }],
+  ["a swap", (client) => client.keys.set("/a", "v", { prevValue: "old" }), { prevNode: { value: "old" } }],
+  ["delete", (client) => client.keys.delete("/a"), { prevNode: { value: "old" } }],
+  [
+    "a transaction",
+    (client) => client.txn().check({ key: "/a", value: "old" }).get("/a").delete("/a").commit(),
+    { ok: true, reads: [{ value: "old" }] },
+  ],
+  [
+    "a failed check",
+    (client) => client.txn().check({ key: "/a", exists: false }).delete("/a").commit(),
+    { ok: false },
+  ],
+  [
+    "a failed create",
+    (client) => client.keys.create("/a", "v").catch((error) => error),
+    { attempts: [], errorCode: 105, outcomeUnknown: false },
+  ],
+  [
+    "a new role",
+    (client) => client.request("PUT", "/v2/auth/roles/r", { json: { role: "r" } }),
+    { role: "r" },
+  ],
+])("%s returns its own result after five lost responses", async (_, call, expected) => {
+  const { server, client, network } = await start();
+  await server.client.keys.set("/a", "old");
+  network.faults = Array<Fault>(5).fill(lose);
+
+  expect(await call(client)).toMatchObject(expected as object);
+
+  expect(network.ids).toHaveLength(6);
+  expect(new Set(network.ids).size).toBe(1);
+  expect(network.questionCount).toBe(6);
+});
+
+test("numbers concurrent writes, names the lowest that is pending, and asks again after a minute", async () => {
+  const { network, time, append } = await start();
+  await append();
+  const [held, sent] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
+  network.faults = [(forward) => (sent.resolve(), held.promise.then(() => forward()))];
+  const slow = append();
+  await sent.promise;
+  await append();
+  await append();
+  held.resolve();
+  await slow;
+  expect(network.questionCount).toBe(1);
+  time.nowMs += 60_000;
+  await append();
+
+  expect(network.ids.map((id) => id?.replace(/^\S+ /, ""))).toEqual([
+    "1 1 0",
+    "2 2 1",
+    "3 2 1",
+    "4 2 2",
+    "5 5 4",
+  ]);
+  expect(network.questionCount).toBe(2);
+});
+
+test.each<[ClientOptions, number, number]>([
+  [{}, 30_000, 30_400],
+  [{ timeoutMs: 6_000 }, 18_000, 18_400],
+  [{ timeoutMs: 0 }, 30_000, 30_400],
+  [{ writeDeadlineMs: 2_000, rounds: 1 }, 2_000, 2_400],
+  [{ rounds: 2 }, 50, 100],
+])(
+  "with %j, a write ends as unknown although its last copies were not sent",
+  async (options, minMs, maxMs) => {
+    const { network, time, append } = await start(options);
+    network.faults = [lose, ...Array<Fault>(200).fill(refuse)];
+
+    await expect(append()).rejects.toMatchObject({ code: "E_UNREACHABLE", outcomeUnknown: true });
+
+    expect(time.nowMs).toBeGreaterThanOrEqual(minMs);
+    expect(time.nowMs).toBeLessThanOrEqual(maxMs);
+  },
+);
+
+test("a late copy of an abandoned write does not overwrite the next write", async () => {
+  const { server, client, network } = await start({ rounds: 1 });
+  let deliver!: Forward;
+  network.faults = [(forward) => ((deliver = forward), Promise.reject(new Error("reset")))];
+  await expect(client.keys.set("/a", "earlier")).rejects.toMatchObject({ outcomeUnknown: true });
+  await client.keys.set("/a", "later");
+
+  await deliver();
+
+  expect((await server.client.keys.get("/a")).node.value).toBe("later");
+});
+
+test.each([
+  ["level 0", 0, ""],
+  ["a proxy that drops the header", 4, "http://a"],
+] as const)("does not repeat a write at %s", async (_, level, dropsIdAt) => {
+  const { network, count, append } = await start({ endpoints: ["http://a", "http://b"] }, level);
+  Object.assign(network, { dropsIdAt, faults: [lose] });
+
+  await expect(append()).rejects.toMatchObject({ outcomeUnknown: true });
+
+  expect([network.ids, await count()]).toEqual([[undefined], 1]);
+});
+
+test("sends no repeat through an endpoint that drops the header", async () => {
+  const { network, count, append } = await start({ endpoints: ["http://a", "http://b"] });
+  Object.assign(network, { dropsIdAt: "http://b", faults: [lose] });
+
+  await append();
+
+  expect([network.ids.length, await count()]).toEqual([2, 1]);
+});
+
+test("notices an upgrade within ten seconds", async () => {
+  const { client, network, time, append } = await start({}, 0);
+  await append();
+  await client.request("PUT", "/kv/level", { json: { level: 4 } });
+  await append();
+  time.nowMs += 10_000;
+  await append();
+
+  expect(network.ids.map((id) => id !== undefined)).toEqual([false, false, false, true]);
+});
+
+test.each([
+  ["a denial", 401, { errorCode: 110 }, {}],
+  ["a failed check", 412, { errorCode: 101, failed: { check: 0 }, index: 1 }, { "x-kv-write": "1" }],
+  ["a quota", 403, { errorCode: 300 }, { "x-kv-write": "1", "x-kv-rejected": "quota" }],
+  ["a conflict", 422, { errorCode: 606 }, { "x-kv-write": "1" }],
+  ["a lower level", 409, { errorCode: 600 }, {}],
+  ["an outcome that was forgotten since", 410, { errorCode: 607 }, { "x-kv-write": "1 forgotten 20" }],
+])(
+  "after a lost response, %s that is no outcome leaves the write unknown",
+  async (_, status, body, headers) => {
+    const { client, network } = await start();
+    network.faults = [lose, reply(status, { message: "no", ...body }, headers)];
+
+    await expect(client.txn().append("/log", "v").commit()).rejects.toMatchObject({
+      status,
+      outcomeUnknown: true,
+    });
+
+    expect(network.ids).toHaveLength(2);
+  },
+);
+
+test.each([
+  ["an outdated position", 410, 607, { "x-kv-write": "0 forgotten 5000" }, true],
+  ["a conflict", 422, 606, { "x-kv-write": "0" }, false],
+  ["a lower level", 409, 600, {}, true],
+])("replaces the ID after %s", async (_, status, errorCode, headers, keepsSession) => {
+  const { network, count, append } = await start();
+  network.faults = [reply(status, { errorCode, message: "no" }, headers)];
+
+  await append();
+
+  const sessions = new Set(network.ids.map((id) => id?.split(" ")[0]));
+  expect([network.ids.length, sessions.size, await count()]).toEqual([2, keepsSession ? 1 : 2, 1]);
+});
+
+test("a client whose session has ended writes without an error", async () => {
+  const { server, network, count, append } = await start();
+  await append();
+  await server.client.keys.set("/other", "v");
+  for (let seconds = 0; seconds < 620; seconds++) await server.advance(1_000);
+
+  await append();
+
+  expect([network.ids.map((id) => id?.replace(/^\S+ /, "")), await count()]).toEqual([
+    ["1 1 0", "2 2 1", "2 2 2"],
+    2,
+  ]);
+});
+
+test("a repeated write succeeds without its large values, and a read of one throws", async () => {
+  const { server, client, network } = await start();
+  await server.client.keys.set("/a", "x".repeat(70_000));
+  network.faults = [lose];
+  const { ok, reads } = await client.txn().get("/a").set("/b", "v").commit();
+  network.faults = [lose];
+  const { node, prevNode } = await client.keys.set("/a", "new");
+
+  expect([ok, reads[0]?.key, node.value, prevNode?.value]).toEqual([true, "/a", "new", null]);
+  expect(() => reads[0]?.value).toThrow(expect.objectContaining({ code: "E_TOO_LARGE" }));
+});
+
+test("a copy that a browser resends gets the first one's result", async () => {
+  const { client, network } = await start();
+  network.faults = [(forward) => forward().then(() => forward())];
+
+  expect(await client.keys.create("/a", "v")).toMatchObject({ action: "create" });
+});
