@@ -50,7 +50,7 @@ test.runIf(isInstalled("traefik", ["version"]))(
     const [{ clientUrl, dir }] = cluster.members;
     const file = join(dir, "dynamic.yml");
     writeFileSync(file, dynamicFile(clientUrl));
-    await until("feature level 3", () =>
+    await until("the feature level", () =>
       promisify(execFile)(KVCTL[0], [
         ...KVCTL.slice(1),
         `--endpoints=${clientUrl}`,

@@ -96,18 +96,34 @@ test.each([1, 2])(
 
 test("a new cluster reaches its initial level", () =>
   withCluster({ initialFeatureLevel: undefined }, async (cluster) => {
-    expect(levels(cluster)).toEqual([3, 3, 3]);
+    expect(levels(cluster)).toEqual([4, 4, 4]);
   }));
 
-test("a member that joins from a level 3 snapshot gets the format record", () =>
-  withCluster({ featureLevel: 3, snapshotCatchUpEntries: 0 }, async (cluster, world) => {
+test("level 3 survives a restart of all members, and rises to 4 only while all are connected", () =>
+  withCluster({ featureLevel: 3 }, async (cluster, world) => {
+    for (const machine of cluster.machines) machine.crash(false, 100);
+    await world.sleep(10_000);
+    const down = follower(cluster);
+    const raise = () => on(cluster.machine("leader"), (server) => server.raiseFeatureLevel(4));
+    down.crash(false, 2_000);
+    await world.sleep(1_000);
+    await expect(raise()).rejects.toMatchObject({ etcdCause: expect.stringContaining(down.name) });
+    await world.sleep(3_000);
+    expect(levels(cluster)).toEqual([3, 3, 3]);
+    await raise();
+    await world.sleep(500);
+    expect(levels(cluster)).toEqual([4, 4, 4]);
+  }));
+
+test.each([3, 4] as const)("a member that joins from a level %i snapshot gets the format record", (level) =>
+  withCluster({ featureLevel: level, snapshotCatchUpEntries: 0 }, async (cluster, world) => {
     cluster.operator.add(() => {});
     await world.sleep(5_000);
     const { disk, running, restoredAtMs } = cluster.machine(3);
-    expect([levels(cluster), restoredAtMs > 0]).toEqual([[3, 3, 3, 3], true]);
+    expect([levels(cluster), restoredAtMs > 0]).toEqual([Array(4).fill(level), true]);
     const at = { index: Number.MAX_SAFE_INTEGER, term: 0 };
     const log = await readLog("/data/member/wal", { at, fileSystem: disk.mount(running!.process) });
-    expect(log.format).toBe(4);
+    expect(log.format).toBe(level + 1);
   }));
 
 test("reads through the barrier see the last write and cause no disk operation", () =>

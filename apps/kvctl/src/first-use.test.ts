@@ -39,9 +39,9 @@ describe("at feature level 0", () => {
     `set --lease ${LEASE} /a 1`,
     "quota set /a 1MiB",
     "member add --learner b http://127.0.0.1:1",
-  ])("the error of %s names the upgrade to level 3", async (line) => {
+  ])("the error of %s names the upgrade command", async (line) => {
     const { exitCode, stderr } = await kvctl([`--endpoints=${server.url}`, ...wordsOf(line)]);
-    expect(stderr).toContain("kvctl cluster upgrade --level 3");
+    expect(stderr).toContain("kvctl cluster upgrade");
     expect(exitCode).not.toBe(0);
   });
 });

@@ -97,7 +97,7 @@ test("sets the capability header on every raft request and response", async () =
   await peer.until(/message/);
 
   const requests = peer.requests.filter(({ line }) => !line.includes("/raft/probing")); // probes omit it
-  expect(requests.map(({ headers }) => headers[CAPABILITY_HEADER])).toEqual(["4", "4", "4"]);
+  expect(requests.map(({ headers }) => headers[CAPABILITY_HEADER])).toEqual(["5", "5", "5"]);
 
   const from = { "x-server-from": "b" };
   const responses = await Promise.all([
@@ -112,7 +112,7 @@ test("sets the capability header on every raft request and response", async () =
     sendRequest(a, "POST", "/raft/snapshot", { body: new Uint8Array(8) }),
   ]);
   expect(responses.map(({ statusCode }) => statusCode)).toEqual([204, 400, 404, 412, 200, 400]);
-  expect(responses.map(({ headers }) => headers[CAPABILITY_HEADER])).toEqual(Array(6).fill("4"));
+  expect(responses.map(({ headers }) => headers[CAPABILITY_HEADER])).toEqual(Array(6).fill("5"));
   for (const response of responses) response.destroy();
 });
 

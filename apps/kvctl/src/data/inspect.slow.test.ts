@@ -418,7 +418,7 @@ test("reports usage errors before reading any files", async () => {
 test("offline commands require a newer release if the cluster version is 100 or above", async () => {
   using directory = temporaryDirectory();
   const path = join(directory.path, "data");
-  await writeMember(path, [request("PUT", "/0/version", "100.4.0"), request("PUT", "/1/x", "1")]);
+  await writeMember(path, [request("PUT", "/0/version", "100.5.0"), request("PUT", "/1/x", "1")]);
 
   for (const words of [
     ["data", "inspect"],

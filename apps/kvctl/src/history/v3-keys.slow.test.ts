@@ -146,7 +146,7 @@ test("a restart, a backup and an export keep the keys, and the data commands des
   );
   expect(await member.run("data", "inspect", member.dataDir)).toMatchObject({
     exitCode: 0,
-    stdout: expect.stringContaining("feature level 3"),
+    stdout: expect.stringContaining("feature level 4"),
   });
   expect((await member.run("lease", "list")).stdout).toContain(String(YEARS));
 

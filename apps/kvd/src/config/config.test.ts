@@ -21,12 +21,12 @@ test.each([
 });
 
 test.each([
-  [[], 3],
-  [["--initial-cluster-state=auto"], 3],
+  [[], 4],
+  [["--initial-cluster-state=auto"], 4],
   [["--initial-feature-level=0"], 0],
   [["--feature-level=0"], 0],
   [["--etcd3-peers"], 0],
-  [["--feature-level=0", "--initial-feature-level=1"], 3],
+  [["--feature-level=0", "--initial-feature-level=1"], 4],
   [["--feature-level=0", "--replace-etcd3"], 3],
 ])("with %j, a new cluster has level %i, and existing data keeps its own", (flags, level) => {
   const { server } = config(...flags);

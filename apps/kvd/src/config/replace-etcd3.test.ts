@@ -23,9 +23,9 @@ test("selects etcd 3's defaults", () => {
 });
 
 test.each(["--initial-feature-level=1", "--initial-feature-level=2", "--feature-level=2"])(
-  "with %s, new data gets level 3",
+  "with %s, new data gets level 4",
   (flag) => {
-    expect(initialLevelOf(config(flag).server)).toBe(3);
+    expect(initialLevelOf(config(flag).server)).toBe(4);
   },
 );
 

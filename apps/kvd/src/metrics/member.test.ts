@@ -164,7 +164,7 @@ test("exports etcd 3's names for renamed metrics, and the member's state", async
     'etcd_server_version{server_version="2.3.8"} 1',
     'etcd_cluster_version{cluster_version="2.3"} 1',
     "kv_feature_level 3",
-    "kv_feature_level_max 3",
+    "kv_feature_level_max 4",
     'etcd_network_active_peers{Local="a",Remote="b"} 1',
     'etcd_network_active_peers{Local="a",Remote="c"} 0',
     'etcd_network_peer_round_trip_time_seconds_count{To="b"} 3',

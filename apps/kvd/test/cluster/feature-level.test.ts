@@ -30,23 +30,23 @@ test(
     const upgrade = ["--endpoints", first.clientUrl, "cluster", "upgrade"];
     await expect(kvctl(...upgrade)).rejects.toThrow("Confirm with --yes");
     expect(await levelOf(first)).toBe(0);
-    expect(await kvctl(...upgrade, "--yes")).toBe("Raised the feature level to 3\n");
+    expect(await kvctl(...upgrade, "--yes")).toBe("Raised the feature level to 4\n");
     await postJson(`${first.clientUrl}/kv/txn`, TXN);
 
     await using second = await newMember("m2");
     await join([first], second);
-    expect([await levelOf(second), (await get(second.clientUrl, "/t")).value]).toEqual([3, "1"]);
+    expect([await levelOf(second), (await get(second.clientUrl, "/t")).value]).toEqual([4, "1"]);
     await Promise.all([first.crash(), second.crash()]);
 
     await using restored = await newMember("restored");
     await kvctl("backup", "--data-dir", second.dataDir, "--backup-dir", restored.dataDir);
     await restored.start(["--force-new-cluster"]);
-    expect([await levelOf(restored), (await get(restored.clientUrl, "/t")).value]).toEqual([3, "1"]);
+    expect([await levelOf(restored), (await get(restored.clientUrl, "/t")).value]).toEqual([4, "1"]);
   },
 );
 
 test.runIf(isInstalled("etcd", ["--version"]))(
-  "etcd rejects a level 3 WAL even without the snapshot",
+  "etcd rejects a level 4 WAL even without the snapshot",
   { timeout: 120_000 },
   async () => {
     await using member = await startSingle(["--feature-level=3"]);
@@ -73,10 +73,10 @@ test(
     await using member = await startSingle(["--feature-level=1"]);
     const run = (...args: readonly string[]) => kvctl("--endpoints", member.clientUrl, ...args);
     await postJson(`${member.clientUrl}/kv/txn`, TXN);
-    await expect(run("cluster", "upgrade", "--level=4", "--yes")).rejects.toThrow(
-      "--level must be 1, 2 or 3",
+    await expect(run("cluster", "upgrade", "--level=5", "--yes")).rejects.toThrow(
+      "--level must be 1, 2, 3 or 4",
     );
-    expect(await run("cluster", "upgrade", "--yes")).toBe("The cluster is already at feature level 3\n");
+    expect(await run("cluster", "upgrade", "--yes")).toBe("The cluster is already at feature level 4\n");
     expect(await getJson(`${member.clientUrl}/version`)).toEqual({
       etcdserver: "3.5.27",
       etcdcluster: "3.5.0",
@@ -85,7 +85,7 @@ test(
     // A joining 1.1.0 member exits at this cluster version. One that has data announces this capability.
     expect(await getJson(`${member.peerUrl}/version`)).toEqual({
       etcdserver: "2.3.8",
-      etcdcluster: "100.3.0",
+      etcdcluster: "100.4.0",
     });
     const headers = { "x-kv-raft": "2", "x-server-version": "2.3.8", "x-min-cluster-version": "100.1.0" };
     const response = await fetch(`${member.peerUrl}/raft`, { method: "POST", headers });
@@ -98,10 +98,11 @@ test(
     const backups = joinPath(member.dir, "backups");
     await run("backup", "--to", backups);
     const file = joinPath(backups, (await readdir(backups))[0]!);
-    expect(await readFile(file, "latin1")).toMatch(/^\{"format":"kv-backup",.*"level":3,/);
+    expect(await readFile(file, "latin1")).toMatch(/^\{"format":"kv-backup",.*"level":4,/);
     await member.crash();
-    expect(await formatOf(member.dataDir)).toBe(4);
+    expect(await formatOf(member.dataDir)).toBe(5);
     for (const [level, format] of [
+      [4, 5],
       [3, 4],
       [0, undefined],
     ]) {

@@ -136,10 +136,10 @@ test("lets the process exit after close", async () => {
   expect([status, await output]).toEqual([0, "[]\n"]);
 });
 
-test("runs at feature level 3 unless level 0 is requested", async () => {
+test("runs at feature level 4 unless level 0 is requested", async () => {
   await using upgraded = await startTestServer();
   await using compatible = await startTestServer({ featureLevel: 0 });
 
-  expect((await upgraded.client.features()).level).toBe(3);
+  expect((await upgraded.client.features()).level).toBe(4);
   expect((await compatible.client.features()).level).toBe(0);
 });

@@ -37,13 +37,13 @@ test("without strictReconfigCheck the only member may be removed", async () => {
 test.each([
   [{}, "rejected"],
   [{ strictReconfigCheck: false }, "fulfilled"],
-])("at level 3 with the options %j, removing the only member is %s", async (options, status) => {
+])("at level 4 with the options %j, removing the only member is %s", async (options, status) => {
   await using directory = await temporaryDirectory();
   await using server = await createServer(
-    { name: "one", dataDir: directory.path, featureLevel: 3, ...options },
+    { name: "one", dataDir: directory.path, featureLevel: 4, ...options },
     { logger: rememberingLogger([]) },
   );
-  await expect.poll(() => server.featureLevel, { timeout: 30_000 }).toBe(3);
+  await expect.poll(() => server.featureLevel, { timeout: 30_000 }).toBe(4);
 
   expect(await Promise.allSettled([server.removeMember(server.id)])).toMatchObject([{ status }]);
 });

@@ -10,12 +10,12 @@ import {
 import { createMemoryServer } from "../server.ts";
 import { requireFeatureLevel } from "./feature-level.ts";
 
-test("a new member is ready at level 3, and its first key has index 4", async () => {
+test("a new member is ready at level 4, and its first key has index 4", async () => {
   const config = { name: "a", advertiseClientUrls: [], featureLevel: 3 as const };
   await using server = createMemoryServer(config, { logger: rememberingLogger([]) });
   const { event } = await server.do({ ...newRequest("PUT", "/1/a"), val: "1" });
   expect(event?.node.modifiedIndex).toBe(4);
-  expect([server.featureLevel, server.clusterVersion]).toEqual([3, "2.3.0"]);
+  expect([server.featureLevel, server.clusterVersion]).toEqual([4, "2.3.0"]);
 });
 
 test("raising the level takes one index and a snapshot, and survives a restart without the option", async () => {
@@ -23,7 +23,7 @@ test("raising the level takes one index and a snapshot, and survives a restart w
   const member = await startSingle(memberConfig(directory.path));
   const { server, lines } = member;
   expect(() => requireFeatureLevel(server, 3)).toThrow(expect.objectContaining({ errorCode: 600 }));
-  await expect(server.raiseFeatureLevel(4)).rejects.toMatchObject({ errorCode: 209 });
+  await expect(server.raiseFeatureLevel(5)).rejects.toMatchObject({ errorCode: 209 });
   const before = server.etcdIndex;
   const raised = Promise.all([server.raiseFeatureLevel(3), server.raiseFeatureLevel(3)]);
   await advanceUntil(member, () => lines.some((line) => line.includes("saved snapshot")));

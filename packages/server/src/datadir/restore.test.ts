@@ -110,15 +110,16 @@ test("a directory that was restored as a single member does not start with a clu
 });
 
 test.each([
+  [4, '{"CurrentVersion":"kv4-raw",', `#400,400:${"\xff\n".repeat(200)}`],
   [3, '{"CurrentVersion":"kv3-raw",', `#400,400:${"\xff\n".repeat(200)}`],
   [0, '"CurrentVersion":2}', `"${"\\udcff\\n".repeat(200)}"`],
 ])("a backup with raw values is restored at level %i in that level's format", async (level, mark, stored) => {
   await using directory = await temporaryDirectory();
   const value = "\udcff\n".repeat(200);
   const store = new Store({ namespaces: NAMESPACES, now: () => 0n });
-  store.featureLevel = 3;
+  store.featureLevel = 4;
   store.set("/1/binary", { dir: false, value, expiration: null, refresh: false });
-  const header = { level: 3, clusterId: "c1", raftIndex: 40, raftTerm: 3, index: store.index, time: TIME };
+  const header = { level: 4, clusterId: "c1", raftIndex: 40, raftTerm: 3, index: store.index, time: TIME };
   const file = await buffer(encodeBackup(header, store.freezeRaw().encode({ pause: async () => {} })));
 
   await restore(file, { dataDir: directory.path, level });
@@ -128,6 +129,14 @@ test.each([
   expect(snapshot).toContain(`"Value":${stored},`);
   await using server = (await startSingle(memberConfig(directory.path))).server;
   expect([server.featureLevel, server.peek("/1/binary")]).toStrictEqual([level, value]);
+});
+
+test("a backup below level 4 is not restored at that level", async () => {
+  await using directory = await temporaryDirectory();
+
+  await expect(restore(await backupFile(), { dataDir: directory.path, level: 4 })).rejects.toThrow(
+    "kvctl cluster upgrade",
+  );
 });
 
 test.each([1, 2, 3])("the setting %i restores a backup of level 1 as the default does", async (level) => {

@@ -47,7 +47,7 @@ test.each([
   const { server, lines } = await startSingle(memberConfig(directory.path, options));
   await server.close();
 
-  const warning = expect.stringContaining("kvctl cluster upgrade --level 3");
+  const warning = expect.stringContaining("kvctl cluster upgrade]");
   expect(withCode([...first.lines, ...lines], "initial-level-ignored")).toEqual(Array(count).fill(warning));
 });
 
@@ -62,6 +62,20 @@ test.each([
   const endMs = member.clock.now() + 70_000;
   await advanceUntil(member, () => member.clock.now() > endMs);
 
-  const notice = expect.stringContaining("kvctl cluster upgrade --level 3");
+  const notice = expect.stringContaining("kvctl cluster upgrade]");
   expect(withCode(member.lines, "features-off")).toEqual(Array(count).fill(notice));
+});
+
+test.each([
+  [3, 1],
+  [4, 0],
+] as const)("a member at level %i logs %i times what level 4 adds", async (featureLevel, count) => {
+  await using directory = await temporaryDirectory();
+  const member = await startSingle(memberConfig(directory.path, { featureLevel }));
+  await using _ = member.server;
+  const endMs = member.clock.now() + 70_000;
+  await advanceUntil(member, () => member.clock.now() > endMs);
+
+  const notice = expect.stringMatching(/apply once.*kvctl cluster upgrade]/);
+  expect(withCode(member.lines, "upgrade-available")).toEqual(Array(count).fill(notice));
 });

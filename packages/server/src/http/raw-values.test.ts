@@ -50,7 +50,7 @@ test.each([
 
 test.each([
   [0, "application/x-ndjson"],
-  [3, "application/octet-stream"],
+  [4, "application/octet-stream"],
 ] as const)("a backup of level %i is served as %s", async (level, type) => {
   await using api = await TestApi.start(level);
   const response = await api.handler(fakeRequest("GET", "/kv/backup?record=false"));
@@ -58,7 +58,7 @@ test.each([
   await api.advance(500);
 
   expect(response.headers).toContainEqual(["Content-Type", type]);
-  expect((await text).includes('{"CurrentVersion":"kv3-raw"')).toBe(level === 3);
+  expect((await text).includes('{"CurrentVersion":"kv4-raw"')).toBe(level === 4);
 });
 
 test.each([

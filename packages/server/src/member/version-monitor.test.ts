@@ -3,6 +3,7 @@ import { expect, test } from "vitest";
 import { parseNodeId } from "@kv/raft";
 import { Store } from "@kv/store";
 import { RELEASE } from "../config/config.ts";
+import { clusterVersionAt } from "../config/feature-level.ts";
 import { Cluster } from "../cluster/cluster.ts";
 import { IdGenerator } from "../propose/id-generator.ts";
 import { newMember } from "../cluster/member.ts";
@@ -18,7 +19,7 @@ const OWN = parseNodeId("1");
 function monitorOf(
   peers: readonly unknown[],
   current: string | null,
-  deps: Pick<VersionMonitorDeps, "isLeader" | "fetchServerVersion" | "wantsUpgrade" | "maxFeatureLevel">,
+  deps: Pick<VersionMonitorDeps, "isLeader" | "fetchServerVersion" | "levelGoal" | "maxFeatureLevel">,
 ): { monitor: VersionMonitor; values: string[] } {
   const cluster = new Cluster(parseNodeId("c"), new Store({ now: () => 0n }), {
     onVersion: () => {},
@@ -67,7 +68,7 @@ async function proposed(
       polled.push(member.id);
       return Promise.resolve(peers[Number(member.id) - 2] ?? null);
     },
-    wantsUpgrade: () => false,
+    levelGoal: () => 0,
     maxFeatureLevel: (id) => (peers[Number(id) - 2] === null ? null : 1),
   });
   await Promise.all([monitor.check(), monitor.check()]);
@@ -91,34 +92,58 @@ test("only the leader proposes a cluster version", async () => {
   expect(await proposed([], null, false)).toEqual([]);
 });
 
-test.for([
-  { level: 0, version: "2.3.0" },
-  { level: 1, version: "100.1.0" },
-  { level: 2, version: "100.2.0" },
-  { level: 3, version: "100.3.0" },
-])(
-  "at level $level, the peers block an upgrade only if it would leave level 0",
-  async ({ level, version }) => {
+test.for([0, 1, 2, 3, 4].flatMap((level) => ([3, 4] as const).map((wanted) => ({ level, wanted }))))(
+  "from level $level to $wanted, every peer must support the level, except to leave level 1 or 2 for 3",
+  async ({ level, wanted }) => {
     // Each peer's highest feature level, or null if it is not connected.
-    const peerLevels = fc.array(fc.constantFrom(null, 0, 1, 2, 3), { maxLength: 4 });
+    const peerLevels = fc.array(fc.constantFrom(null, 0, 1, 2, 3, 4), { maxLength: 4 });
     await fc.assert(
       fc.property(peerLevels, fc.boolean(), async (peers, isLeader) => {
-        const { monitor, values } = monitorOf(peers, version, {
+        const { monitor, values } = monitorOf(peers, clusterVersionAt(level), {
           isLeader: () => isLeader,
           fetchServerVersion: () => Promise.resolve(null),
-          wantsUpgrade: () => true,
+          levelGoal: () => wanted,
           maxFeatureLevel: (id) => peers[Number(id) - 2] ?? null,
         });
-        const isBlocked = level === 0 && peers.some((supported) => supported !== 3);
+        const isDue = level < wanted;
+        const lagging = peers.findIndex((supported) => (supported ?? 0) < wanted);
+        const isBlocked = isDue && lagging >= 0 && (level === 0 || wanted === 4);
 
-        const error = await monitor.raiseFeatureLevel(0).catch((reason: unknown) => reason);
+        const error = await monitor.raiseFeatureLevel(wanted, 0).catch((reason: unknown) => reason);
 
-        expect(values).toEqual(isBlocked || level === 3 ? [] : ["/0/version 100.3.0"]);
-        if (isBlocked) expect(error).toMatchObject({ errorCode: 600 });
-        expect(monitor.mayRaiseFeatureLevel).toBe(level === 0 && !isBlocked);
+        expect(values).toEqual(isDue && !isBlocked ? [`/0/version 100.${wanted}.0`] : []);
+        if (isBlocked) {
+          const etcdCause = expect.stringContaining(`member ${lagging + 2} `);
+          expect(error).toMatchObject({ errorCode: 600, etcdCause });
+        }
+        expect(monitor.mayRaiseFeatureLevel).toBe(isDue && lagging < 0);
         expect(monitor.isBetweenLevels).toBe(level === 1 || level === 2);
       }),
     );
+  },
+);
+
+test.for([
+  { level: 0, formatLevel: 0, peer: 4, expected: [] },
+  { level: 0, formatLevel: 1, peer: 4, expected: ["100.3.0"] },
+  { level: 0, formatLevel: 3, peer: 4, expected: ["100.3.0"] },
+  { level: 0, formatLevel: 4, peer: 4, expected: ["100.4.0"] },
+  { level: 3, formatLevel: 3, peer: 4, expected: [] },
+  { level: 3, formatLevel: 4, peer: 4, expected: ["100.4.0"] },
+  { level: 3, formatLevel: 4, peer: null, expected: [] },
+])(
+  "at level $level with a WAL marked for $formatLevel and a peer at $peer, a member resumes with $expected",
+  async ({ level, formatLevel, peer, expected }) => {
+    const { monitor, values } = monitorOf([peer], clusterVersionAt(level), {
+      isLeader: () => false,
+      fetchServerVersion: () => Promise.resolve(null),
+      levelGoal: () => 0,
+      maxFeatureLevel: () => peer,
+    });
+
+    await monitor.resumeUpgrade(formatLevel);
+
+    expect(values).toEqual(expected.map((version) => `/0/version ${version}`));
   },
 );
 

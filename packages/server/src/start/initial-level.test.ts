@@ -35,8 +35,9 @@ async function createWithoutElection(dataDir: string, fields: object): Promise<v
 }
 
 test.for([
-  [{ mode: "new" }, UNSET, 3],
+  [{ mode: "new" }, UNSET, 4],
   [{ mode: "new" }, { initialFeatureLevel: 0 }, 0],
+  [{}, { ...UNSET, featureLevel: 3 }, 3],
   [{}, UNSET, 0], // the marker of kv 1.5
 ] as const)(
   "after a first start without an election, the marker %j and %j give level %i",
@@ -49,7 +50,8 @@ test.for([
 );
 
 test.for([
-  [{}, 3],
+  [{}, 4],
+  [{ initialFeatureLevel: 0, featureLevel: 3 }, 3],
   [{ initialFeatureLevel: 0 }, 0],
   [{ featureLevel: 0 }, 0],
   [{ etcd3Peers: true }, 0],
@@ -66,9 +68,23 @@ test.for([
   { featureLevel: 2 },
   { initialFeatureLevel: 1 },
   { initialFeatureLevel: 2 },
-] as const)("%j means level 3", async (options) => {
+  { initialFeatureLevel: 3 },
+  { featureLevel: 3 },
+] as const)("for new data, %j means level 4", async (options) => {
   await using directory = await temporaryDirectory();
-  expect(await levelAfterStart(directory.path, { ...UNSET, ...options })).toBe(3);
+  expect(await levelAfterStart(directory.path, { ...UNSET, ...options })).toBe(4);
+});
+
+test.for([0, 3] as const)("existing data of level %i reaches level 4 only with that setting", async (level) => {
+  await using directory = await temporaryDirectory();
+  const levelWith = (options: Partial<ServerConfig>) => levelAfterStart(directory.path, { ...UNSET, ...options });
+  await levelWith({ initialFeatureLevel: 0, featureLevel: level });
+
+  expect(await levelWith({ initialFeatureLevel: 4 })).toBe(level);
+  for (const featureLevel of [1, 2, 3] as const) expect(await levelWith({ featureLevel })).toBe(3);
+  expect(await levelWith({ forceNewCluster: true })).toBe(3);
+  expect(await levelWith({ featureLevel: 4 })).toBe(4);
+  expect(await levelWith({ featureLevel: 3, forceNewCluster: true })).toBe(4);
 });
 
 test.for([
@@ -85,7 +101,7 @@ test.for([
 
 test("a backup keeps its level if it is restored in place of a cluster with an initial level", async () => {
   await using directory = await temporaryDirectory();
-  expect(await levelAfterStart(directory.path, INITIAL)).toBe(3);
+  expect(await levelAfterStart(directory.path, INITIAL)).toBe(4);
   for (const name of ["wal", "snap"]) await rm(join(directory.path, "member", name), { recursive: true });
   const backup = createReadStream(join(FIXTURES, "1.1.0/level-1/kv.backup"));
   await restoreBackup(backup, { dataDir: directory.path, level: 0 });

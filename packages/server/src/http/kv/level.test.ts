@@ -12,7 +12,7 @@ test("PUT /kv/level only raises the level, and only the peer port's /version sho
   const get = async (path: string, from = handler): Promise<unknown> =>
     JSON.parse(await bodyOf(await from(fakeRequest("GET", path))));
 
-  for (const body of ["", "{", '{"level":4}', '{"level":"1"}', '{"level":1,"x":1}'])
+  for (const body of ["", "{", '{"level":5}', '{"level":"1"}', '{"level":1,"x":1}'])
     expect(await put(body)).toBe(400);
   expect([await put('{"level":0}'), server.featureLevel]).toEqual([200, 0]);
   expect([await put('{"level":3}'), await put('{"level":3}'), await put('{"level":0}')]).toEqual([
@@ -21,6 +21,8 @@ test("PUT /kv/level only raises the level, and only the peer port's /version sho
   expect(await get("/kv/features")).toMatchObject({ level: 3 });
   expect(await get("/version")).toMatchObject({ etcdcluster: "3.5.0" });
   expect(await get("/version", server.peerHandler)).toMatchObject({ etcdcluster: "100.3.0" });
+  expect([await put('{"level":4}'), await put('{"level":3}'), server.featureLevel]).toEqual([200, 200, 4]);
+  expect(await get("/version", server.peerHandler)).toMatchObject({ etcdcluster: "100.4.0" });
 });
 
 test("a running member changes to the kv mode, and its handler then serves leases", async () => {

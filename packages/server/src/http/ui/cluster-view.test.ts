@@ -79,7 +79,7 @@ test("rejects a malformed status and ignores unknown fields", () => {
   expect(parseMemberStatus("<html>")).toBeNull();
 });
 
-test.each([0, 1, 2, 3])(
+test.each([0, 1, 2, 3, 4])(
   "at level %i, advises an upgrade only if it enables features",
   async (featureLevel) => {
     await using server = await probingServer(A, []);
@@ -87,7 +87,7 @@ test.each([0, 1, 2, 3])(
 
     expect(await clusterView(server)).toMatchObject({
       featureLevel,
-      upgradeCommand: featureLevel === 3 ? null : "kvctl cluster upgrade --level 3",
+      upgradeCommand: featureLevel === 4 ? null : "kvctl cluster upgrade",
     });
   },
 );

@@ -41,7 +41,7 @@ test("names the upgrade at feature level 0, and the kvctl command of a method th
 
   expect(await old.post("/kv/range", ALL)).toMatchObject({
     code: 12,
-    message: expect.stringContaining("upgrade --level 3"),
+    message: expect.stringContaining("kvctl cluster upgrade"),
   });
   expect(await current.post("/maintenance/hash", {})).toMatchObject({
     code: 12,

@@ -15,6 +15,7 @@ test.each<[string, Uint8Array | null, number, string[]]>([
   ["etcd's version", put("/0/version", "2.3.0"), 0, ["save", "save"]],
   ["the version of level 1", put("/0/version", "100.1.0"), 0, MARKED],
   ["the version of level 3", put("/0/version", "100.3.0"), 0, MARKED],
+  ["the version of level 4", put("/0/version", "100.4.0"), 0, MARKED],
   ["the version of an unsupported level", put("/0/version", "100.99.0"), 0, MARKED],
   ["a transaction before its snapshot is applied", TXN, 0, MARKED],
   ["any entry at level 3", null, 3, MARKED],
