@@ -1,6 +1,7 @@
 // Members that start without data, in the orders and with the crashes that are hard to hit at random.
 
-import { describe, expect, test } from "vitest";
+import { describe, expect, test, vi } from "vitest";
+import * as peerReports from "../../packages/server/src/cluster/peer-reports.ts";
 import { fakeRequest } from "../../packages/server/test/support/http/fake-request.ts";
 import { listing, scenario } from "./scenario.test.support.ts";
 import { repetitions } from "../support/sampled.mjs";
@@ -224,6 +225,24 @@ describe("auto", () => {
         await run([host], options);
       }
       await run([d], options);
+    }));
+
+  test("a joiner of kv 1.5 waits at feature level 4, and replaces no member", () =>
+    scenario(async ({ a, b, c, run, until }) => {
+      const options = listing("auto", [a, b, c]);
+      await run([a, b, c], options);
+      await until(() => a.server?.featureLevel === 4);
+      const memberIds = () => a.server?.members().map(({ id }) => id);
+      const before = memberIds();
+      const { parseJoinReport } = peerReports;
+      using _ = vi
+        .spyOn(peerReports, "parseJoinReport")
+        .mockImplementation((text) => parseJoinReport(text?.replace(/"maxLevel":\d+,/, "") ?? text));
+      c.wipe();
+      c.start(options);
+
+      await until(() => c.hasLogged("requires a newer kvd"));
+      expect(memberIds()).toEqual(before);
     }));
 
   test.each([

@@ -124,7 +124,8 @@ test.each([3, 4] as const)("a member that joins from a level %i snapshot gets th
     const at = { index: Number.MAX_SAFE_INTEGER, term: 0 };
     const log = await readLog("/data/member/wal", { at, fileSystem: disk.mount(running!.process) });
     expect(log.format).toBe(level + 1);
-  }));
+  }),
+);
 
 test("reads through the barrier see the last write and cause no disk operation", () =>
   withCluster({}, async (cluster, world) => {

@@ -16,7 +16,13 @@ const ATTRIBUTES = {
 };
 const KINDS = Object.keys(ATTRIBUTES) as (keyof typeof ATTRIBUTES)[];
 
-const FOUNDER: LevelFacts = { self: parseNodeId("1"), requested: 0, founding: "new", initial: 4, formatLevel: 0 };
+const FOUNDER: LevelFacts = {
+  self: parseNodeId("1"),
+  requested: 0,
+  founding: "new",
+  initial: 4,
+  formatLevel: 0,
+};
 
 function storeOf(kinds: typeof KINDS, hasRemoved = false): Store {
   const store = newStore();

@@ -27,6 +27,8 @@ export interface EmptyReport {
   readonly tokenHash: string;
   /** The ID of the cluster that it is ready to bootstrap, or null. */
   readonly proposal: NodeId | null;
+  /** The highest feature level that it supports. kv 1.5 omits it, and supports level 3. */
+  readonly maxLevel?: number | undefined;
 }
 
 /** The report of a member that has data. */
@@ -67,6 +69,7 @@ const joinReport = z.union([
     initialCluster: z.string(),
     tokenHash: z.string(),
     proposal: id.nullable(),
+    maxLevel: z.int().optional(),
   }),
 ]);
 

@@ -152,11 +152,11 @@ export class BackgroundTasks {
     return this.#monitor.obstacle(MAX_FEATURE_LEVEL);
   }
 
-  /** Raises the cluster to level 3, or to the initial level if it is new. Does nothing from level 3 on. */
-  raiseToKvMode(): Promise<void> {
+  /** Raises the cluster to level 3, or a new one to level 4 if a joiner supports that. Does nothing from level 3 on. */
+  raiseToKvMode(joinerLevel: number): Promise<void> {
     const { stack, levelGoal } = this.#deps;
     const isDue = stack.cluster.featureLevel === 0 && levelGoal() === MAX_FEATURE_LEVEL;
-    return this.raiseFeatureLevel(isDue ? MAX_FEATURE_LEVEL : BASE_LEVEL);
+    return this.raiseFeatureLevel(isDue && joinerLevel >= MAX_FEATURE_LEVEL ? MAX_FEATURE_LEVEL : BASE_LEVEL);
   }
 
   stop(): void {

@@ -7,6 +7,7 @@ import { decideAddition, type MemberView } from "../guards/decide-auto.ts";
 import { audit } from "../auth/access/audit-record.ts";
 import type { Clock } from "../runtime/clock.ts";
 import { requestTimeoutMs, type ServerConfig, NO_PEER_URLS } from "../config/config.ts";
+import { BASE_LEVEL } from "../config/feature-level.ts";
 import { reasonOf } from "../errors/fatal-errors.ts";
 import type { RaftStack } from "../replication/raft-stack.ts";
 import { newRequest } from "../entries/v2/request.ts";
@@ -96,6 +97,11 @@ export class JoinCoordinator {
   async #add(joiner: EmptyReport, request: object): Promise<JoinResponse> {
     const { reconfigurer, tasks, config, clock, logger, stack } = this.#deps;
     const { cluster } = stack;
+    const { maxLevel = BASE_LEVEL } = joiner;
+    const { formatLevel } = stack.formatGuard;
+    // The members would reject its raft messages, so it must not take the place of the member that it replaces.
+    if (maxLevel < formatLevel)
+      return wait(`the cluster has feature level ${formatLevel}, which requires a newer kvd on this member`);
     const members = this.#members();
     const decision = decideAddition(joiner, members);
     if (decision.action === "wait") return wait(decision.reason);
@@ -123,7 +129,7 @@ export class JoinCoordinator {
       });
     }
     // If an initial member lost its disk before it connected, the level can be raised only now.
-    await tasks.raiseToKvMode();
+    await tasks.raiseToKvMode(maxLevel);
     await this.#maybeUpdateOwnUrls(joiner);
     const isVoter = stack.store.peek(autoPromotePath(id)) !== "false";
     const isSlotTaken = cluster.members().some((member) => cluster.learner(member.id)?.autoPromote);

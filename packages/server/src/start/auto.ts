@@ -10,6 +10,7 @@ import { decideAuto } from "../guards/decide-auto.ts";
 import { memberId } from "../cluster/member.ts";
 import { formatInitialCluster, isPeerUrl, otherInitialUrls, parsePeerUrls } from "../cluster/urls.ts";
 import { dialOptions, requestTimeoutMs, NO_PEER_URLS } from "../config/config.ts";
+import { MAX_FEATURE_LEVEL } from "../config/feature-level.ts";
 import { reasonOf, StartError } from "../errors/fatal-errors.ts";
 import { messageResponse, methodNotAllowed } from "../http/encoding/responses.ts";
 import type { StartContext } from "./context.ts";
@@ -71,6 +72,7 @@ class AutoStart {
       peerUrls: listedUrls ?? parsePeerUrls(config.initialAdvertisePeerUrls),
       initialCluster: formatInitialCluster(listed),
       tokenHash: hashToken(config),
+      maxLevel: MAX_FEATURE_LEVEL,
     };
   }
 

@@ -75,17 +75,21 @@ test.for([
   expect(await levelAfterStart(directory.path, { ...UNSET, ...options })).toBe(4);
 });
 
-test.for([0, 3] as const)("existing data of level %i reaches level 4 only with that setting", async (level) => {
-  await using directory = await temporaryDirectory();
-  const levelWith = (options: Partial<ServerConfig>) => levelAfterStart(directory.path, { ...UNSET, ...options });
-  await levelWith({ initialFeatureLevel: 0, featureLevel: level });
+test.for([0, 3] as const)(
+  "existing data of level %i reaches level 4 only with that setting",
+  async (level) => {
+    await using directory = await temporaryDirectory();
+    const levelWith = (options: Partial<ServerConfig>) =>
+      levelAfterStart(directory.path, { ...UNSET, ...options });
+    await levelWith({ initialFeatureLevel: 0, featureLevel: level });
 
-  expect(await levelWith({ initialFeatureLevel: 4 })).toBe(level);
-  for (const featureLevel of [1, 2, 3] as const) expect(await levelWith({ featureLevel })).toBe(3);
-  expect(await levelWith({ forceNewCluster: true })).toBe(3);
-  expect(await levelWith({ featureLevel: 4 })).toBe(4);
-  expect(await levelWith({ featureLevel: 3, forceNewCluster: true })).toBe(4);
-});
+    expect(await levelWith({ initialFeatureLevel: 4 })).toBe(level);
+    for (const featureLevel of [1, 2, 3] as const) expect(await levelWith({ featureLevel })).toBe(3);
+    expect(await levelWith({ forceNewCluster: true })).toBe(3);
+    expect(await levelWith({ featureLevel: 4 })).toBe(4);
+    expect(await levelWith({ featureLevel: 3, forceNewCluster: true })).toBe(4);
+  },
+);
 
 test.for([
   ["a016240", 0],

@@ -37,7 +37,7 @@ export class TestApi implements AsyncDisposable {
     });
   }
 
-  static async start(featureLevel: 0 | 1 | 2 | 3 = 3): Promise<TestApi> {
+  static async start(featureLevel: 0 | 1 | 2 | 3 | 4 = 4): Promise<TestApi> {
     const api = new TestApi(featureLevel);
     while (!api.server.readiness.isReady || api.server.clusterVersion === null) await api.advance(100);
     return api;
