@@ -395,6 +395,9 @@ importers:
       '@kv/wal':
         specifier: workspace:^
         version: link:../packages/wal
+      etcd3:
+        specifier: 1.1.2
+        version: 1.1.2
       tinypool:
         specifier: 2.2.0
         version: 2.2.0

@@ -43,7 +43,7 @@ for (const row of ROWS.filter(({ name, isAvailable }) => names.includes(name) &&
     for (const line of measured) console.error(line.join(" | "));
     lines.push(...measured);
   }
-const counts = ["Writes", "Failed calls", "Ended watches", "Lost sessions"];
+const counts = ["Writes", "Failed calls", "Duplicates", "Ended watches", "Lost sessions"];
 console.log(
   markdown(["Operation", "Server and client", "Data (MB)", ...counts, "Longest pause (ms)"], lines),
 );
@@ -64,13 +64,17 @@ async function measure(row: Row, megabytes: number): Promise<string[][]> {
       samples.push(...impacts.map((impact) => ({ ...impact, server })));
     }
   }
-  return [...Map.groupBy(samples, ({ server, library }) => `${server}, ${library}`)].map(([label, group]) => {
-    const sum = (countOf: (impact: Impact) => number | undefined) =>
-      group.reduce((total, impact) => total + (countOf(impact) ?? 0), 0);
+  return [...Map.groupBy(samples, ({ server, label }) => `${server}, ${label}`)].map(([label, group]) => {
+    // The cell stays empty if the program does not count the event.
+    const sum = (countOf: (impact: Impact) => number | undefined) => {
+      const known = group.flatMap((impact) => countOf(impact) ?? []);
+      return known.length === 0 ? "" : known.reduce((total, count) => total + count);
+    };
     const cells = [
       megabytes,
       sum(({ writeCount }) => writeCount),
       sum((impact) => impact.counts.get("failed call")),
+      sum((impact) => impact.counts.get("duplicate")),
       sum((impact) => impact.counts.get("ended watch")),
       sum((impact) => impact.counts.get("lost session")),
       Math.max(...group.map(({ longestPauseMs }) => longestPauseMs)),

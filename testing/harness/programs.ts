@@ -14,6 +14,6 @@ export async function outputOf(
   args: readonly string[],
   env: Readonly<Record<string, string>> = {},
 ): Promise<string> {
-  const { stdout } = await run(program, args, { env: { ...process.env, ...env } });
+  const { stdout } = await run(program, args, { env: { ...process.env, ...env }, maxBuffer: 2 ** 26 });
   return stdout;
 }

@@ -8,6 +8,7 @@ import { etcdctl } from "../harness/etcd3-cluster.ts";
 import type { ClientFiles } from "../harness/secure-cluster.ts";
 import { until } from "../harness/until.ts";
 import { PROGRESS, type Application } from "./application.ts";
+import { MIX_PREFIX } from "./mix-rounds.ts";
 import { DATA_PREFIX, type Run } from "./run.ts";
 
 /** How kvd and etcd deny a call without credentials. */
@@ -22,6 +23,7 @@ export const CHECKS: Readonly<Record<string, (run: Run) => Promise<void> | void>
   "a write on each member is read on the others": checkReplication,
   "the applications write, watch and hand over their locks": stopApplications,
   "every member has every acknowledged write": checkWrites,
+  "every successful call of the mix took effect": checkMix,
   "a watch delivers every write once and in order": (run) =>
     [run.go, run.kv].forEach((one) => checkEvents(run, one)),
   "a lock never has two holders": (run) => [run.go, run.kv].forEach(checkLock),
@@ -97,6 +99,14 @@ async function checkWrites(run: Run): Promise<void> {
       assertHasWrites(run, application, new Set(values.split("\n")), member.name);
     }
   }
+}
+
+async function checkMix(run: Run): Promise<void> {
+  const { mix, cluster } = run;
+  if (mix === null) return;
+  await mix.progress();
+  await mix.stop();
+  mix.verify(await run.etcdctl(await cluster.healthy(), "get", "--prefix", MIX_PREFIX, "--write-out=json"));
 }
 
 function checkEvents(run: Run, application: Application): void {

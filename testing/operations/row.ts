@@ -1,7 +1,8 @@
 // Defines a row of the table of operations, and runs one.
 
-import { DISRUPTIONS, type Application, type Disruption, type Library } from "./application.ts";
+import { DISRUPTIONS, type Application, type Disruption } from "./application.ts";
 import { CHECKS } from "./checks.ts";
+import type { Mix } from "./mix.ts";
 import { Run, type RunOptions } from "./run.ts";
 
 /** An operation, performed as the manual describes it. */
@@ -15,7 +16,7 @@ export interface Row {
   readonly isInCi?: true;
   /** Returns whether the further programs that the row needs are installed. Default: it needs none. */
   readonly isAvailable?: () => boolean;
-  /** What the applications may notice on kv. */
+  /** What the applications may notice on kv. The mix of writes tolerates nothing. */
   readonly tolerates: readonly Disruption[];
   /** Starts a cluster and performs the operation. The checks follow. */
   perform(run: Run): Promise<void>;
@@ -23,9 +24,11 @@ export interface Row {
 
 /** What an application noticed. */
 export interface Impact {
-  readonly library: Library;
+  /** The client library, and the workload if it is the mix. */
+  readonly label: string;
   readonly writeCount: number;
-  readonly counts: ReadonlyMap<Disruption, number>;
+  /** Has only what the program can detect. */
+  readonly counts: ReadonlyMap<Disruption | "duplicate", number>;
   /** The longest time without an acknowledged write. */
   readonly longestPauseMs: number;
 }
@@ -64,8 +67,16 @@ export async function runRow(row: Row, options: RunOptions): Promise<Outcome> {
         violations.push(`${type} on ${application.library}, ${length} times: ${error}`);
     }
   }
+  const impacts = applications.map(impactOf);
+  if (run.mix !== null) {
+    impacts.push(impactOfMix(run.mix));
+    if (options.server === "kv") {
+      violations.push(...run.mix.failures.map((error) => `failed call in the mix: ${error}`));
+      violations.push(...run.mix.duplicates.map((call) => `duplicate in the mix: ${call}`));
+    }
+  }
   const logs = run.members.map(({ name, process }) => `--- ${name}\n${process.log.slice(-LOG_TAIL_LENGTH)}`);
-  return { violations, impacts: applications.map(impactOf), logs: logs.join("\n") };
+  return { violations, impacts, logs: logs.join("\n") };
 }
 
 function describe(error: unknown): string {
@@ -85,5 +96,18 @@ function impactOf(application: Application): Impact {
     previousMs = report.endMs;
   }
   const counts = new Map(DISRUPTIONS.map((type) => [type, application.errorsOf(type).length]));
-  return { library, writeCount: writes.length, counts, longestPauseMs };
+  return { label: library, writeCount: writes.length, counts, longestPauseMs };
+}
+
+function impactOfMix({ library, applied, failures, duplicates }: Mix): Impact {
+  const pausesMs = applied.map(({ endMs }, at) => endMs - (applied[at - 1]?.endMs ?? endMs));
+  return {
+    label: `mix on ${library}`,
+    writeCount: applied.length,
+    counts: new Map([
+      ["failed call", failures.length],
+      ["duplicate", duplicates.length],
+    ]),
+    longestPauseMs: pausesMs.reduce((longest, pauseMs) => Math.max(longest, pauseMs), 0),
+  };
 }

@@ -11,6 +11,7 @@ import { Relay } from "../harness/relay.ts";
 import { ROOT_PASSWORD, SecureCluster, type Settings } from "../harness/secure-cluster.ts";
 import type { Command } from "../harness/server-process.ts";
 import { Application, fill, type Load, type Login, type Write } from "./application.ts";
+import { Mix } from "./mix.ts";
 
 /** The server under test. */
 export type Server = "kv" | "etcd";
@@ -34,6 +35,12 @@ interface ClusterOptions {
   /** Routes peer traffic through relays, for `cutOff`. */
   readonly hasRelays?: boolean;
   readonly snapshotCount?: number;
+}
+
+/** Options of a row that runs on both servers. */
+interface StartOptions extends ClusterOptions {
+  /** Adds the mix of writes, in which no call may fail or apply twice on kv. */
+  readonly hasMix?: boolean;
 }
 
 /** Options that apply only to a cluster of kvd. */
@@ -60,6 +67,7 @@ export class Run implements AsyncDisposable {
   readonly #relays = new Map<Member, Relay>();
   #cluster: Cluster | null = null;
   #login: Login | null = null;
+  #mix: Mix | null = null;
   #discarded = { fromMs: Infinity, throughMs: Infinity };
 
   constructor(options: RunOptions) {
@@ -96,16 +104,26 @@ export class Run implements AsyncDisposable {
     return [this.go, this.kv].filter(({ isRunning }) => isRunning);
   }
 
+  /** The mix of writes, or null if the row has none. */
+  get mix(): Mix | null {
+    return this.#mix;
+  }
+
   /** The number of keys under `DATA_PREFIX`. */
   get dataKeyCount(): number {
     return Math.ceil((this.options.megabytes * 1e6) / VALUE_BYTES);
   }
 
   /** Starts a cluster of the server under test, and its applications. */
-  async start(options: ClusterOptions = {}): Promise<Cluster> {
-    if (this.options.server === "kv") return this.startKv(options);
-    const cluster = await this.startEtcd(options);
-    await this.go.start(this.login);
+  async start({ hasMix = false, ...options }: StartOptions = {}): Promise<Cluster> {
+    const isKv = this.options.server === "kv";
+    const cluster = await (isKv ? this.startKvCluster(options) : this.startEtcd(options));
+    if (hasMix) {
+      const settings = { ...this.login, clientCount: this.options.contenders };
+      this.#mix = this.#stack.use(new Mix(isKv ? "@kv/client" : "etcd3", settings));
+    }
+    const starting = isKv ? this.startApplications(cluster.endpoints) : this.go.start(this.login);
+    await Promise.all([starting, this.#mix?.progress()]);
     return cluster;
   }
 
@@ -189,7 +207,9 @@ export class Run implements AsyncDisposable {
 
   /** Waits until every application has written more keys. */
   async progress(): Promise<void> {
-    await Promise.all(this.applications.map((application) => application.progress()));
+    // etcd3 has no default deadline, so all of its clients may wait for a failed member until the row repairs it.
+    const mix = this.options.server === "kv" ? this.#mix : null;
+    await Promise.all([...this.applications, mix].map(async (program) => program?.progress()));
   }
 
   /** Waits until an outage has lasted long enough, and the applications write despite it. */

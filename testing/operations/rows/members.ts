@@ -27,7 +27,7 @@ export const MEMBER_ROWS: readonly Row[] = [
     appliesToEtcd: true,
     tolerates: [],
     async perform(run) {
-      await run.start();
+      await run.start({ hasMix: true });
       await restartMembers(run);
     },
   },
@@ -56,7 +56,7 @@ export const MEMBER_ROWS: readonly Row[] = [
     appliesToEtcd: true,
     tolerates: ["failed call", "ended watch"],
     async perform(run) {
-      const cluster = await run.start();
+      const cluster = await run.start({ hasMix: true });
       const leader = await cluster.healthy();
       await leader.crash();
       await run.endureOutage();
@@ -69,12 +69,18 @@ export const MEMBER_ROWS: readonly Row[] = [
     appliesToEtcd: true,
     tolerates: ["failed call", "ended watch"],
     async perform(run) {
-      const follower = await followerOf(await run.start({ hasRelays: true }));
-      const heal = run.cutOff(follower);
-      const status = () => run.etcdctl(follower, "endpoint", "status", "--write-out=fields");
-      await until("the loss of the leader", async () => /"Leader" : 0\n/.exec(await status()), PROGRESS);
-      await run.endureOutage();
-      heal();
+      const cluster = await run.start({ hasRelays: true, hasMix: true });
+      await partition(run, await followerOf(cluster));
+    },
+  },
+  {
+    name: "partition-leader",
+    title: "a cut-off leader",
+    appliesToEtcd: true,
+    tolerates: ["failed call", "ended watch"],
+    async perform(run) {
+      const cluster = await run.start({ hasRelays: true, hasMix: true });
+      await partition(run, await cluster.healthy());
     },
   },
   {
@@ -149,6 +155,15 @@ export async function restartMembers(run: Run): Promise<void> {
   }
 }
 
+/** Cuts a member off from its peers until it has lost its leader and the outage is over. */
+async function partition(run: Run, member: Member): Promise<void> {
+  const heal = run.cutOff(member);
+  const status = () => run.etcdctl(member, "endpoint", "status", "--write-out=fields");
+  await until("the loss of the leader", async () => /"Leader" : 0\n/.exec(await status()), PROGRESS);
+  await run.endureOutage();
+  heal();
+}
+
 /** Returns a member that is not the leader. */
 export async function followerOf(cluster: Cluster): Promise<Member> {
   const leader = await cluster.healthy();
@@ -190,6 +205,10 @@ async function upgrade(run: Run, level: 2 | 3): Promise<void> {
     await cluster.startMembers([leader], release);
     await cluster.healthy();
     await run.progress();
+    if (release !== undefined) {
+      const obstacle = new RegExp(`member ${leader.name} .* runs an older kvd`);
+      await assert.rejects(run.kvctl("cluster", "upgrade", "--yes"), obstacle);
+    }
     const count = (await run.kvctl("cluster", "status")).split(` ${version}`).length - 1;
     const rolledBack = release === undefined ? 0 : 1;
     assert.equal(

@@ -14,7 +14,7 @@ export const SLOW_DISK_ROWS: readonly Row[] = (["follower", "leader"] as const).
     appliesToEtcd: true,
     tolerates: [],
     async perform(run) {
-      const cluster = await run.start();
+      const cluster = await run.start({ hasMix: true });
       const sick = await (role === "leader" ? cluster.healthy() : followerOf(cluster));
       await using _ = await delayFsyncs(sick.process, DELAYS_MS[disk]);
       await run.endureOutage();

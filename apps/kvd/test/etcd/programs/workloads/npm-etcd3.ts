@@ -3,9 +3,9 @@
 import { readFileSync } from "node:fs";
 import process from "node:process";
 import { setTimeout as delay } from "node:timers/promises";
-import tls from "node:tls";
 import { Etcd3, EtcdLockFailedError, EtcdPermissionDeniedError } from "etcd3";
 import { z } from "zod";
+import { allowIpServerNames } from "../../../../../../testing/harness/grpc-js-tls.ts";
 
 const TTL_SECONDS = 30;
 const PAUSE_MS = 100;
@@ -15,13 +15,7 @@ const settings = z
   .object({ endpoints: z.array(z.string()), ca: z.string(), cert: z.string(), key: z.string() })
   .parse(JSON.parse(process.argv[2] ?? ""));
 
-// @grpc/grpc-js passes a member's IP address as the TLS server name, which Node.js 26 rejects with any server. As the
-// host, the address is still checked against the certificate. Test members have no DNS names to use instead.
-const { connect } = tls;
-Object.assign(tls, {
-  connect: ({ servername, ...options }: tls.ConnectionOptions, onSecure: () => void) =>
-    connect({ ...options, host: servername }, onSecure),
-});
+allowIpServerNames();
 
 const client = new Etcd3({
   hosts: settings.endpoints,
