@@ -1,4 +1,4 @@
-// Runs three members as the manual sets them up: from `kvctl cluster init`, at level 3, with mTLS on both ports
+// Runs three members as the manual sets them up: from `kvctl cluster init`, at level 4, with mTLS on both ports
 // and authentication enabled. The table of operations and the tests of third-party programs use it.
 
 import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";

@@ -57,7 +57,7 @@ test("a newer format is rejected, and is not reported as corruption", async () =
   const disk = new SimulatedDisk();
   const wal = await createLog(disk);
   // @ts-expect-error -- a later release
-  await wal.raiseFormat(5);
+  await wal.raiseFormat(6);
   await wal.close();
 
   await expect(reopen(disk)).rejects.toMatchObject({ code: "E_LAYOUT" });

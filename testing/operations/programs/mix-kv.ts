@@ -4,7 +4,7 @@ import { readFileSync } from "node:fs";
 import { Client, EtcdError, EtcdErrorCode } from "@kv/client";
 import { runRounds } from "../mix-rounds.ts";
 
-const CONFLICTS: readonly number[] = [
+const CONFLICTS: readonly (number | null)[] = [
   EtcdErrorCode.KeyExists,
   EtcdErrorCode.CompareFailed,
   EtcdErrorCode.KeyNotFound,

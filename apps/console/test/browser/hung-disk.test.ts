@@ -23,7 +23,7 @@ test.skipIf(path === null)(
     const banner = page.locator(".verdict");
     const card = (member: Member) => page.getByRole("article").filter({ hasText: member.peerUrl });
     await banner.getByText("Healthy: 3 of 3 members").waitFor();
-    await page.getByText("Feature level").locator("..").getByText("3", { exact: true }).waitFor();
+    await page.getByText("Feature level").locator("..").getByText("4", { exact: true }).waitFor();
 
     await using hang = new AsyncDisposableStack();
     hang.use(await delayFsyncs(sick.process, 600_000));

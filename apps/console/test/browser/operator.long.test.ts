@@ -1,4 +1,4 @@
-// Tests the console's features for operators on a cluster at feature level 3.
+// Tests the console's features for operators on a cluster at feature level 4.
 
 import { readFileSync } from "node:fs";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
@@ -75,7 +75,7 @@ describe.skipIf(path === null)("console for operators", () => {
   });
 
   test("shows a key's lease and keeps it when the key is saved", async () => {
-    await expect.poll(() => call("/kv/features"), { timeout: 20_000 }).toMatchObject({ level: 3 });
+    await expect.poll(() => call("/kv/features"), { timeout: 20_000 }).toMatchObject({ level: 4 });
     const { id: lease } = await call("/kv/leases", { ttl: 600 });
     await call("/kv/txn", { writes: [{ op: "set", key: "/leased", value: "1", lease }] });
     const page = await browser.open(leader.clientUrl, "#/keys/leased");

@@ -67,7 +67,7 @@ test.skipIf(path === null)(
     await button(`${LEASED_KEYS} more`).click();
     await dialog.getByText("The list omits 4,001 more keys.").waitFor();
     await page.goto(`${server.clientUrl}/ui/#/cluster`);
-    await page.getByText("Feature level").locator("..").getByText("3", { exact: true }).waitFor();
+    await page.getByText("Feature level").locator("..").getByText("4", { exact: true }).waitFor();
     expect(await page.getByText("kvctl cluster upgrade").count()).toBe(0);
     expect(browser.complaints).toEqual([]);
   },

@@ -15,7 +15,8 @@ export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
       cases: ["quota/lifecycle"],
     },
     {
-      reason: "The feature levels 1 and 2 mean 3, which is the default of `cluster upgrade`.",
+      reason:
+        "The feature levels 1 and 2 mean 3. A new cluster has level 4, which is the default of `cluster upgrade`.",
       cases: [
         "cluster/upgrade",
         "cluster/upgrade to level 2",

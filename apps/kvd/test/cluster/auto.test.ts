@@ -65,7 +65,7 @@ test(
       const ids = await memberIds(clientUrl);
       expect([...ids.keys()].toSorted()).toStrictEqual(["a", "b", "c", "d", "e"]);
       expect(ids.get(name)).not.toBe(firstIds.get(name));
-      expect(await getJson(`${clientUrl}/kv/features`)).toMatchObject({ level: 3 });
+      expect(await getJson(`${clientUrl}/kv/features`)).toMatchObject({ level: 4 });
     }
   },
 );

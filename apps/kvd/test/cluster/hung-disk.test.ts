@@ -32,7 +32,7 @@ test.each(["leader", "follower"])("the checks before a restart fail if the %s's 
   const [healthy, other] = cluster.others(sick) as [Member, Member];
   await expect
     .poll(() => statusOf(sick))
-    .toMatchObject({ code: 0, members: cluster.members.map(() => ({ featureLevel: 3 })) });
+    .toMatchObject({ code: 0, members: cluster.members.map(() => ({ featureLevel: 4 })) });
 
   await using hang = await delayFsyncs(sick.process, 600_000);
   await expect.poll(() => get(sick, "/readyz")).toMatch(/^503 .*\[-\]disk failed/s);

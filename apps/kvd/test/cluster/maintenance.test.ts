@@ -41,7 +41,7 @@ test("a snapshot from the leader keeps the revisions of v3 keys, and verify noti
   const leader = await cluster.leader();
   const [lagging] = cluster.others(leader) as [Member];
   const lease = await until(
-    "level 3",
+    "level 4",
     async () => (await v3(leader, "lease/grant", { TTL: 9e9 }))["ID"] ?? null,
   );
   await lagging.process.kill("SIGTERM");
@@ -137,7 +137,7 @@ test("a new leader promotes a pending learner, and never a read replica", async 
   expect(table).toMatch(/^learner +\w+ +follower +kvd \S+ +\d+ +healthy$/m);
   expect(table).toMatch(/^replica +\w+ +learner +kvd \S+ +\d+ +healthy$/m);
   await put(replica.clientUrl, "/key", "forwarded");
-  expect(table).toMatch(/^Feature level: 3$/m);
+  expect(table).toMatch(/^Feature level: 4$/m);
 
   await kvctl([previous], "member", "promote", "replica");
   expect(await until("a healthy cluster", () => kvctl([previous], "cluster", "status"))).toMatch(
@@ -149,7 +149,7 @@ async function idOf({ clientUrl }: Member): Promise<string> {
   return JSON.parse(await (await fetch(`${clientUrl}/v2/stats/self`)).text()).id;
 }
 
-test("at level 3, no removal makes the quorum depend on a member that has just frozen", async () => {
+test("at level 4, no removal makes the quorum depend on a member that has just frozen", async () => {
   await using cluster = await startCluster(4, { flagsOf: () => ["--feature-level=3"] });
   await Promise.all(cluster.members.map((member) => member.process.logged(/raised the feature level/)));
   const leader = await cluster.leader();
@@ -203,7 +203,7 @@ test("status reports a full memory budget until keys are deleted", async () => {
 test("a small member limits the cluster only as a voter, and exits as a learner if the keys do not fit", async () => {
   await using voter = await startSingle(["--feature-level=3"]);
   await using small = await newMember("small");
-  await until("level 3", async () => (await status()).includes("Feature level: 3") || null);
+  await until("level 4", async () => (await status()).includes("Feature level: 4") || null);
   const added = await kvctl([voter], "member", "add", "--learner", "--no-promote", "small", small.peerUrl);
   small.env = { ...settingsIn(added), NODE_OPTIONS: "--max-old-space-size=80" };
   await small.start();

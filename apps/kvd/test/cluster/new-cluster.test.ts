@@ -26,7 +26,7 @@ async function plainCluster() {
 }
 
 test(
-  "a new cluster waits for all members, serves at level 3, and then restarts with a quorum",
+  "a new cluster waits for all members, serves at level 4, and then restarts with a quorum",
   TIMEOUT,
   async () => {
     await using cluster = await plainCluster();
@@ -41,7 +41,7 @@ test(
       Promise.all([a, b].map((one) => until("a level", () => levelOf(one)))),
       cluster.start(c),
     ]);
-    expect([...levels, await levelOf(c)]).toEqual([3, 3, 3]);
+    expect([...levels, await levelOf(c)]).toEqual([4, 4, 4]);
     await put(a.clientUrl, "/k", "v");
 
     await Promise.all(cluster.all.map((member) => member.crash()));
@@ -61,7 +61,7 @@ test(
 
     await cluster.start(c);
 
-    expect(await levelOf(c)).toBe(3);
+    expect(await levelOf(c)).toBe(4);
   },
 );
 

@@ -8,14 +8,16 @@ import process from "node:process";
 import { setTimeout as delay } from "node:timers/promises";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { startCluster } from "../../../../testing/harness/cluster.ts";
-import { getJson } from "../../../../testing/harness/keys.ts";
-import { IS_PUBLISHED, type Member } from "../../../../testing/harness/member.ts";
+import { get, getJson } from "../../../../testing/harness/keys.ts";
+import { kvctl } from "../../../../testing/harness/kvctl.ts";
+import { IS_PUBLISHED, newMember, startSingle, type Member } from "../../../../testing/harness/member.ts";
 import { buildPreviousRelease } from "../../../../testing/harness/previous-release.ts";
 import { serverCommand } from "../../../../testing/harness/server-process.ts";
 import { until } from "../../../../testing/harness/until.ts";
 import { V3Load } from "../v3-load.ts";
 
-const FLAGS = ["--feature-level=3"];
+/** A new cluster would otherwise have level 4, which the previous release does not support. */
+const FLAGS = ["--initial-feature-level=0", "--feature-level=3"];
 
 let [dir, released] = ["", ""];
 beforeAll(async () => {
@@ -119,6 +121,41 @@ test.for([false, true])(
     }
   },
 );
+
+test("level 4 waits for the last member of the previous release, which then cannot open the data", async () => {
+  const command = [process.execPath, released] as const;
+  await using cluster = await startCluster(2, { flagsOf: () => FLAGS, command });
+  const [first, second] = cluster.members as [Member, Member];
+  const upgrade = async (member: Member): Promise<void> => {
+    await member.process.kill("SIGTERM");
+    await member.spawn(["--feature-level=4"], serverCommand()).logged(IS_PUBLISHED);
+  };
+  await reaches(3, first, second);
+
+  await upgrade(first);
+  await first.process.logged(new RegExp(`upgrade-blocked.*member ${second.name} .* runs an older kvd`));
+  await reaches(3, first, second);
+  await upgrade(second);
+  await reaches(4, first, second);
+
+  await second.process.kill("SIGTERM");
+  expect(await second.spawn(FLAGS, command).exit()).toMatchObject({ code: 1 });
+  expect(second.process.log).toMatch(/newer/);
+});
+
+test("the previous release serves a backup of level 4 that is restored with --level=3", async () => {
+  await using source = await startSingle(["--feature-level=4"]);
+  await using restored = await newMember("restored");
+  const backups = join(source.dir, "backups");
+  await kvctl([source], "set", "/kept", "1");
+  await kvctl([source], "backup", "--to", backups);
+
+  await kvctl([], "restore", backups, "--data-dir", restored.dataDir, "--level=3");
+  await restored.spawn(FLAGS, [process.execPath, released]).logged(IS_PUBLISHED);
+
+  await reaches(3, restored);
+  expect((await get(restored.clientUrl, "/kept")).value).toBe("1");
+});
 
 /** Sends transactions that each write a new key, from one client per member. */
 class TransactionLoad {

@@ -95,10 +95,10 @@ describe.skipIf(ETCD[0] === "")("with etcd 2", () => {
     },
   );
 
-  test("three members return from level 3 through a restore", async () => {
+  test("three members return from level 4 through a restore", async () => {
     await using source = await plainMember("source", KVD);
     await source.start(initialCluster([source]));
-    expect(await getJson(`${source.clientUrl}/kv/features`)).toMatchObject({ level: 3 });
+    expect(await getJson(`${source.clientUrl}/kv/features`)).toMatchObject({ level: 4 });
     await put(source.clientUrl, "/first", "1");
     const backups = joinPath(source.dir, "backups");
     await kvctl([source], "backup", "--to", backups);

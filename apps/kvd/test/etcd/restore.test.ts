@@ -1,4 +1,4 @@
-// A level 3 backup that is restored at level 0 must open in etcd.
+// A level 4 backup that is restored at level 0 must open in etcd.
 
 import { join } from "node:path";
 import { expect, test } from "vitest";

@@ -45,7 +45,7 @@ test(
   async () => {
     await using dev = spawnDev(await freeUrls(3));
     const [, name, url, pid] = await printed(dev, /^ {2}(\w) {2}(\S+) {2}PID (\d+) {2}leader$/m);
-    expect(await (await fetch(`${url}/kv/features`)).json()).toMatchObject({ level: 3 });
+    expect(await (await fetch(`${url}/kv/features`)).json()).toMatchObject({ level: 4 });
     await fetch(`${url}/v2/keys/color`, { method: "PUT", body: new URLSearchParams({ value: "green" }) });
 
     process.kill(Number(pid), "SIGKILL");

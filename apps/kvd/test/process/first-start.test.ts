@@ -76,7 +76,7 @@ describe.runIf(isInstalled("script", ["-qec", "true", "/dev/null"]))("on a termi
 
     const screen = await screenOf(member, [alone(member)], BANNER);
 
-    expect(screen).toContain("is ready at feature level 3");
+    expect(screen).toContain("is ready at feature level 4");
     expect(screen).not.toContain("cluster upgrade");
   });
 

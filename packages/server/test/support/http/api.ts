@@ -25,7 +25,7 @@ export class TestApi implements AsyncDisposable {
   readonly server: EtcdServer;
   readonly handler: HttpHandler;
 
-  private constructor(featureLevel: 0 | 1 | 2 | 3) {
+  private constructor(featureLevel: 0 | 1 | 2 | 3 | 4) {
     const logger = rememberingLogger(this.lines);
     const config = { name: "memory", advertiseClientUrls: ["http://127.0.0.1:2379"], featureLevel };
     this.server = createMemoryServer(config, { logger, clock: this.clock });
