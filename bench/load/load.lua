@@ -76,6 +76,8 @@ local operations = {
     return write("PUT", directory .. "/NAME?prevExist=false", VALUE)
   end, is_fresh = true },
 }
+operations["id-put"] = { keys = 1000, make = operations.put.make, has_id = true }
+operations["id-txn"] = { keys = 1000, make = operations["kv-write"].make, has_id = true }
 
 local threads = {}
 
@@ -107,11 +109,21 @@ local function cycle(requests, count)
   end
 end
 
+-- Numbers the requests in one session per thread. The lowest pending number trails by more than any request is overtaken.
+local function with_ids(following)
+  local session, at = string.format("%.6f-%d", now(), number), 0
+  return function()
+    at = at + 1
+    return with_header(following(), string.format("X-Kv-Write-Id: %s %d %d 0", session, at, math.max(1, at - 256)))
+  end
+end
+
 function init(args)
   local operation = operations[args[1]] or error("no operation " .. args[1])
   local requests = {}
   for n = 0, operation.keys - 1 do requests[n] = with_header(operation.make(n, args[4]), args[6]) end
   local following = operation.is_fresh and fresh(requests[0]) or cycle(requests, operation.keys)
+  if operation.has_id then following = with_ids(following) end
 
   connections = tonumber(args[2])
   is_error = operation.is_error or false

@@ -112,6 +112,14 @@ const PLANS = {
   },
   "raw-get": { title: "Stale /kv/raw GET", filling: SMALL, isReplicated: false, connections: 64, others: [] },
   "raw-put": { title: "/kv/raw PUT", filling: SMALL, isReplicated: true, connections: 64, others: [] },
+  "id-put": { title: "PUT with a write ID", filling: SMALL, isReplicated: true, connections: 64, others: [] },
+  "id-txn": {
+    title: "One-write txn with a write ID",
+    filling: SMALL,
+    isReplicated: true,
+    connections: 64,
+    others: [],
+  },
   "kv-list10": {
     title: "Stale /kv/list of 10 keys",
     filling: SHORT_LIST,

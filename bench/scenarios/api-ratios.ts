@@ -1,4 +1,4 @@
-// Compares requests of the /kv/ API with their v2 equivalents, in alternating samples on one member.
+// Compares requests of the /kv/ API with their v2 equivalents, and writes with and without an ID, in alternating samples on one member.
 
 import { median } from "../harness/median.ts";
 import { startMeter } from "../harness/meter.ts";
@@ -10,6 +10,9 @@ import { startServer } from "../harness/servers.ts";
 import { runWrk } from "../load/wrk.ts";
 
 const PAIRS = [
+  // Their sessions claim position 0, so they must run before any session can end.
+  ["id-put", "put"],
+  ["id-txn", "kv-write"],
   ["kv-read", "qget"],
   ["kv-write", "put"],
   ["raw-qget", "qget"],
@@ -49,7 +52,7 @@ export async function measureApiRatios(members: number, settings: Settings): Pro
     for (const unit of ["req/s", "CPU µs"] as const) {
       ratios.push({
         title: `${title}, ${formatCount(connections, "client")}`,
-        reference: `v2: ${planOf(pair[1]).title}`,
+        reference: planOf(pair[1]).title,
         unit,
         pairs: samples.map(([kv, v2]) => [kv[unit], v2[unit]]),
       });

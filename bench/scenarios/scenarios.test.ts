@@ -25,6 +25,8 @@ test("by default, runs all operations on one member and replicated ones on three
     "kv-write",
     "raw-qget",
     "raw-put",
+    "id-put",
+    "id-txn",
   ]);
 });
 

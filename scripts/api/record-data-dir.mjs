@@ -1,7 +1,7 @@
 // Records a small data directory written by a release of kvd, with the responses that the release served from it.
 // packages/server/src/start/released-directories.slow.test.ts opens each recording.
 //
-//   record-data-dir.mjs NAME PATH_TO_KVD_MAIN_JS [0|1|restored|2|restored-2|3|restored-3|from-etcd]
+//   record-data-dir.mjs NAME PATH_TO_KVD_MAIN_JS [0|1|restored|2|restored-2|3|restored-3|from-etcd|4]
 //
 // Level 1 adds transactions, leases and quotas, and a backup file of the final state. `restored` starts from that
 // backup, with the kvctl of the same build, and adds leases that users own and keys that are not UTF-8.
@@ -9,6 +9,7 @@
 // from its backup, with --replace-etcd3.
 // Level 3 adds raw binary values and a long change log to level 2. `restored-3` starts from its backup, and `from-etcd`
 // from a database of etcd 3.5.
+// Level 4 adds a write ID to each write of level 3, and records the responses that their repeats must get.
 
 import { execFileSync, spawn } from "node:child_process";
 import { hash } from "node:crypto";
@@ -43,6 +44,7 @@ const KINDS = {
   1: { folder: "level-1", level: 1 },
   2: { folder: "level-2", level: 2 },
   3: { folder: "level-3", level: 3 },
+  4: { folder: "level-4", level: 4 },
   restored: { folder: "restored", level: 1, isRestored: true },
   "restored-2": { folder: "restored-2", level: 2, isRestored: true },
   "restored-3": { folder: "restored-3", level: 3, isRestored: true },
@@ -62,7 +64,8 @@ const clientUrl = `http://127.0.0.1:${await freePort()}`;
 const peerUrl = `http://127.0.0.1:${await freePort()}`;
 const flags = memberFlags({ name: "lone", dataDir, clientUrl, peerUrl });
 flags.push(`--snapshot-count=${SNAPSHOT_COUNT}`);
-if (isRaised) flags.push(`--feature-level=${level}`);
+// A new cluster would start at the highest level.
+if (isRaised) flags.push("--initial-feature-level=0", `--feature-level=${level}`);
 if (hasV3 && !isRaised) flags.push("--replace-etcd3");
 if (isRestored) restore(join(target, `../level-${level}/kv.backup`));
 if (isFromEtcd) {
@@ -78,6 +81,7 @@ const exited = once(child, "exit");
 let output = "";
 child.stderr.on("data", (chunk) => (output += chunk));
 const responses = {};
+const writes = [];
 const v3 = { tokens: {}, calls: [] };
 const level1Reads = level === 0 ? [] : ["/kv/leases", "/kv/quotas"];
 try {
@@ -89,7 +93,7 @@ try {
   }
   if (!isRestored) await put("/v2/auth/users/root", { user: "root", password: "rootpw" });
   await write("snapshot");
-  if (level === 3) for (let i = 0; i < LONG_LOG_EVENTS; i++) await put("/v2/keys/counter", `value=${i}`);
+  if (level >= 3) for (let i = 0; i < LONG_LOG_EVENTS; i++) await put("/v2/keys/counter", `value=${i}`);
   // A snapshot that has started already may lack some of those writes.
   output = "";
   for (let i = 0; !output.includes("start to snapshot"); i++) await put("/v2/keys/counter", `value=${i}`);
@@ -113,6 +117,7 @@ try {
 execFileSync("tar", ["-czf", join(target, "data.tar.gz"), "-C", dataDir, "member"]);
 writeFileSync(join(target, "responses.json"), `${JSON.stringify(responses, null, 2)}\n`);
 if (hasV3) writeFileSync(join(target, "v3.json"), `${JSON.stringify(v3, null, 2)}\n`);
+if (level === 4) writeFileSync(join(target, "writes.json"), `${JSON.stringify(writes, null, 2)}\n`);
 rmSync(dataDir, { recursive: true });
 
 function restore(file) {
@@ -209,7 +214,7 @@ async function writeV3(name) {
   await callV3("lease/revoke", { ID: revoked });
   v3.calls.push({ path: "lease/timetolive", request: { ID: kept, keys: true } });
   await writeV3Account(prefix);
-  if (level === 3) await writeRawValues(btoa(`/${prefix}/raw`));
+  if (level >= 3) await writeRawValues(btoa(`/${prefix}/raw`));
 }
 
 // Overwrites a key with binary values that are long enough to be stored as bytes, and records a past read of each.
@@ -266,7 +271,12 @@ async function send(method, path, body, { acceptedStatus, login = ROOT_LOGIN } =
   const isJson = typeof body === "object" && !Buffer.isBuffer(body);
   const type = isJson ? "application/json" : "application/x-www-form-urlencoded";
   const request = { method, headers: { authorization: login, "content-type": type } };
-  const response = await fetch(clientUrl + path, { ...request, body: isJson ? JSON.stringify(body) : body });
+  const hasId = level === 4 && method !== "GET" && !/^\/v3\/|\/counter$/.test(path);
+  if (hasId) request.headers["x-kv-write-id"] = `write-${writes.length}`;
+  request.body = isJson ? JSON.stringify(body) : body;
+  const response = await fetch(clientUrl + path, request);
+  if (hasId)
+    writes.push({ path, ...request, status: response.status, response: await response.clone().text() });
   if (!response.ok && response.status !== acceptedStatus)
     throw new Error(`${method} ${path}: ${response.status} ${await response.text()}`);
   return response;

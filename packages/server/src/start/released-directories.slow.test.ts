@@ -1,16 +1,16 @@
 // Opens a data directory written by each release of kvd and expects the responses that the release served.
 // Each has a snapshot and a WAL tail; scripts/api/record-data-dir.mjs records them.
 
-import { createReadStream, globSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
+import { createReadStream, globSync, readFileSync, writeFileSync } from "node:fs";
 import { open } from "node:fs/promises";
-import { join } from "node:path";
+import { dirname, join } from "node:path";
 import { gunzipSync } from "node:zlib";
 import { nodeFileSystem } from "@kv/wal";
 import { expect, test } from "vitest";
 import { unpackArchive } from "../../../../testing/support/unpack-archive.mjs";
 import { takeoverOf } from "../auth/accounts/takeover-record.ts";
 import { clientHandler } from "../http/client-handler.ts";
-import { bodyOf, fakeRequest } from "../../test/support/http/fake-request.ts";
+import { bodyOf, fakeRequest, headerOf } from "../../test/support/http/fake-request.ts";
 import { silentLogger } from "../../../http/test/support/silent-logger.ts";
 import { readEtcdSnapshot } from "../maintenance/etcd-snapshot.ts";
 import { restoreBackup, restoreState } from "../datadir/restore.ts";
@@ -18,7 +18,7 @@ import { memberConfig, startSingle, temporaryDirectory } from "../../test/suppor
 import { findReplacementMarker } from "../datadir/markers.ts";
 
 const FIXTURES = join(import.meta.dirname, "../../fixtures");
-const RELEASES = readdirSync(FIXTURES).filter((name) => name !== "etcd-3");
+const RELEASES = globSync("*/responses.json", { cwd: FIXTURES }).map(dirname);
 const BEFORE_LEVEL_1 = new Set(["a016240", "3b9799aa"]);
 const LEVEL_1 = RELEASES.filter((name) => !BEFORE_LEVEL_1.has(name)).map((name) => `${name}/level-1`);
 
@@ -37,12 +37,15 @@ const LEVEL_3 = SINCE_LEVEL_3.map((name) => `${name}/level-3`);
 const RESTORED_3 = SINCE_LEVEL_3.map((name) => `${name}/restored-3`);
 const FROM_ETCD = SINCE_LEVEL_3.map((name) => `${name}/from-etcd`);
 
-const WITH_V3 = [...LEVEL_2, ...RESTORED_2, ...LEVEL_3, ...RESTORED_3, ...FROM_ETCD];
+const LEVEL_4 = globSync("*/level-4", { cwd: FIXTURES });
+
+const WITH_V3 = [...LEVEL_2, ...RESTORED_2, ...LEVEL_3, ...RESTORED_3, ...FROM_ETCD, ...LEVEL_4];
 
 test("no release's fixtures are missing", () => {
   const releases = [...BEFORE_LEVEL_2, "1.2.0", "1.3.0", "1.4.0", "1.5.0"];
 
   expect(RELEASES).toStrictEqual(expect.arrayContaining(releases));
+  expect(LEVEL_4).not.toEqual([]);
 });
 
 test.for([...RELEASES, ...LEVEL_1, ...RESTORED, ...WITH_V3])(
@@ -66,7 +69,7 @@ test.for([...RELEASES, ...LEVEL_1, ...RESTORED, ...WITH_V3])(
       expect(parse(await bodyOf(await get(path, "root:rootpw"))), path).toStrictEqual(body);
     expect((await get("/v2/keys/snapshot/nested", "snapshot:snapshotpw")).status).toBe(200);
     expect((await get("/v2/keys/tail/nested", "tail:tailpw")).status).toBe(200);
-    expect(server.featureLevel).toBe(RELEASES.includes(release) ? 0 : 3);
+    expect(server.featureLevel).toBe(RELEASES.includes(release) ? 0 : LEVEL_4.includes(release) ? 4 : 3);
     expect(takeoverOf(server) !== null, "a takeover record").toBe(FROM_ETCD.includes(release));
     if (WITH_V3.includes(release)) {
       const { tokens, calls } = recordedV3(release);
@@ -87,6 +90,26 @@ test.for([...RELEASES, ...LEVEL_1, ...RESTORED, ...WITH_V3])(
   },
 );
 
+test.for(LEVEL_4)("repeats the outcomes in the snapshot and the WAL of %s", async (release) => {
+  await using directory = await temporaryDirectory();
+  unpackArchive(join(FIXTURES, release, "data.tar.gz"), directory.path);
+  await using server = (await startSingle(memberConfig(directory.path, { name: "lone" }))).server;
+  const handler = clientHandler(server, { logger: silentLogger });
+  const writes = JSON.parse(readFileSync(join(FIXTURES, release, "writes.json"), "utf8"));
+  const { etcdIndex } = server;
+
+  for (const { method, path, headers, body, status, response } of writes) {
+    const repeat = await handler(fakeRequest(method, path, { headers, body }));
+
+    expect([repeat.status, headerOf(repeat, "X-Kv-Write")], path).toEqual([
+      status,
+      `${writes.length} repeated`,
+    ]);
+    expect(parse((await bodyOf(repeat)) || "{}"), path).toStrictEqual(parse(response || "{}"));
+  }
+  expect(server.etcdIndex).toBe(etcdIndex);
+});
+
 test.for(SINCE_TAKEOVER)("recognizes the --replace-etcd3 that release %s has recorded", async (release) => {
   await using directory = await temporaryDirectory();
   unpackArchive(join(FIXTURES, release, "restored-2/data.tar.gz"), directory.path);
@@ -95,7 +118,7 @@ test.for(SINCE_TAKEOVER)("recognizes the --replace-etcd3 that release %s has rec
 });
 
 test.for([
-  ...[...LEVEL_1, ...LEVEL_2, ...LEVEL_3].map((release) => ({ release, file: "kv.backup" })),
+  ...[...LEVEL_1, ...LEVEL_2, ...LEVEL_3, ...LEVEL_4].map((release) => ({ release, file: "kv.backup" })),
   ...SINCE_TAKEOVER.map((name) => ({ release: `${name}/level-2`, file: "etcd.db.gz" })),
   ...LEVEL_3.map((release) => ({ release, file: "etcd.db.gz" })),
 ])("restores $file of release $release with all keys, users and roles", async ({ release, file }) => {
