@@ -271,7 +271,7 @@ async function send(method, path, body, { acceptedStatus, login = ROOT_LOGIN } =
   const isJson = typeof body === "object" && !Buffer.isBuffer(body);
   const type = isJson ? "application/json" : "application/x-www-form-urlencoded";
   const request = { method, headers: { authorization: login, "content-type": type } };
-  const hasId = level === 4 && method !== "GET" && !/^\/v3\/|\/counter$/.test(path);
+  const hasId = level === 4 && method !== "GET" && !/^\/v3\/|\/(counter|renew)$/.test(path);
   if (hasId) request.headers["x-kv-write-id"] = `write-${writes.length}`;
   request.body = isJson ? JSON.stringify(body) : body;
   const response = await fetch(clientUrl + path, request);

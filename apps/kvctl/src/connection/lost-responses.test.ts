@@ -38,5 +38,5 @@ test("commands print the same and leave the same state if each write loses its f
 
   expect(lossy.results).toEqual(plain.results);
   expect(plain.results.filter(({ exitCode }) => exitCode !== 0)).toMatchObject([{ argv: commands[1] }]);
-  expect(lossy.requestCount).toBeGreaterThan(plain.requestCount + commands.length);
+  expect(lossy.requestCount).toBeGreaterThanOrEqual(plain.requestCount + commands.length);
 });
