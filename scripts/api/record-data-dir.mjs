@@ -81,7 +81,7 @@ const exited = once(child, "exit");
 let output = "";
 child.stderr.on("data", (chunk) => (output += chunk));
 const responses = {};
-const writes = [];
+const sentWrites = [];
 const v3 = { tokens: {}, calls: [] };
 const level1Reads = level === 0 ? [] : ["/kv/leases", "/kv/quotas"];
 try {
@@ -117,7 +117,7 @@ try {
 execFileSync("tar", ["-czf", join(target, "data.tar.gz"), "-C", dataDir, "member"]);
 writeFileSync(join(target, "responses.json"), `${JSON.stringify(responses, null, 2)}\n`);
 if (hasV3) writeFileSync(join(target, "v3.json"), `${JSON.stringify(v3, null, 2)}\n`);
-if (level === 4) writeFileSync(join(target, "writes.json"), `${JSON.stringify(writes, null, 2)}\n`);
+if (level === 4) writeFileSync(join(target, "writes.json"), `${JSON.stringify(sentWrites, null, 2)}\n`);
 rmSync(dataDir, { recursive: true });
 
 function restore(file) {
@@ -272,11 +272,11 @@ async function send(method, path, body, { acceptedStatus, login = ROOT_LOGIN } =
   const type = isJson ? "application/json" : "application/x-www-form-urlencoded";
   const request = { method, headers: { authorization: login, "content-type": type } };
   const hasId = level === 4 && method !== "GET" && !/^\/v3\/|\/(counter|renew)$/.test(path);
-  if (hasId) request.headers["x-kv-write-id"] = `write-${writes.length}`;
+  if (hasId) request.headers["x-kv-write-id"] = `write-${sentWrites.length}`;
   request.body = isJson ? JSON.stringify(body) : body;
   const response = await fetch(clientUrl + path, request);
   if (hasId)
-    writes.push({ path, ...request, status: response.status, response: await response.clone().text() });
+    sentWrites.push({ path, ...request, status: response.status, response: await response.clone().text() });
   if (!response.ok && response.status !== acceptedStatus)
     throw new Error(`${method} ${path}: ${response.status} ${await response.text()}`);
   return response;

@@ -44,9 +44,9 @@ const step = fc.record({
   sizeBytes: fc.integer({ min: 1, max: 600 }),
 });
 
-test("applies no write twice, whatever the table forgets, and a snapshot changes no decision", () => {
+test("applies no write twice, whatever the table forgets, and a snapshot changes no decision", async () => {
   lowerLimits({ sessionBytes: 1_500, outcomeBytes: 1_000, idleMs: 3_000 });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(step, { maxLength: 150, size: "max" }), (steps) => {
       const reference = newStore();
       let copy = newStore();
@@ -111,10 +111,13 @@ test("a million short sessions stay within the limits, and none is rejected", ()
 
 test("a session that loses its outcomes still accepts its other writes", () => {
   const table = new SessionTable();
-  const write = (number: number): WriteId => ({ ...BARE, number, since: 0 });
-  table.record(write(2), "", SESSION_LIMITS.outcomeBytes + 1, 0);
+  table.record({ ...BARE, number: 2, since: 0 }, "", SESSION_LIMITS.outcomeBytes + 1, 0);
 
-  expect([1, 2, 3].map((number) => table.find(write(number)))).toEqual([null, "forgotten", null]);
+  expect([1, 2, 3].map((number) => table.find({ ...BARE, number, since: 0 }))).toEqual([
+    null,
+    "forgotten",
+    null,
+  ]);
 });
 
 test("a session that outlives others accepts a write from before their end", () => {
