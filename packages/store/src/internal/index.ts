@@ -52,4 +52,4 @@ export { HISTORY_CAPACITY } from "../event-history.ts";
 export { statsToJson } from "../json.ts";
 export { cleanPath, MAX_PATH_DEPTH } from "../path.ts";
 export { QUOTED_UNIT_MAX_BYTES, quoteJson, quoteJsonInto } from "../quote-json.ts";
-export { formatTimestamp } from "../timestamp.ts";
+export { formatTimestamp, parseTimestamp } from "../timestamp.ts";

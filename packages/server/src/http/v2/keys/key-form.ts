@@ -28,6 +28,7 @@ const FORM_REST_UNITS = 4_096;
 export class KeyForm {
   value: string | null = null;
   ttl: string | null = null;
+  expiresBy: string | null = null;
   dir: string | null = null;
   prevExist: string | null = null;
   prevValue: string | null = null;
@@ -109,6 +110,9 @@ export class KeyForm {
         return;
       case "ttl":
         this.ttl ??= decode(raw);
+        return;
+      case "expiresBy":
+        this.expiresBy ??= decode(raw);
         return;
       case "dir":
         this.dir ??= decode(raw);

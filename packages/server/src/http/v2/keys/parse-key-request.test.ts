@@ -60,6 +60,8 @@ test.each<[KeyMethod, string, Partial<Request>]>([
   ["PUT", "prevValue=x&prevIndex=12", { prevValue: "x", prevIndex: 12 }],
   ["PUT", "ttl=", {}],
   ["PUT", "ttl=5", { expiration: NOW + 5_000_000_000n }],
+  ["PUT", "ttl=5&expiresBy=1970-01-01T00:00:01.5Z", { expiration: 1_500_000_000n }],
+  ["PUT", "ttl=5&expiresBy=9999-01-01T00:00:00Z", { expiration: NOW + 5_000_000_000n }],
   ["PUT", "ttl=0", { expiration: NOW }],
   ["PUT", "ttl=5&refresh=true", { expiration: NOW + 5_000_000_000n, refresh: true }],
   ["PUT", "refresh=false", { refresh: false }],
@@ -317,3 +319,8 @@ function workOf(query: string): number {
   vi.restoreAllMocks();
   return work;
 }
+
+test.each(["expiresBy=2030-01-01T00:00:00Z", "ttl=5&expiresBy=soon", "ttl=5&expiresBy=1970-01-01T00:00:00Z"])(
+  "rejects %s",
+  (query) => expect(() => parse("PUT", query)).toThrow(expect.objectContaining({ errorCode: 209 })),
+);

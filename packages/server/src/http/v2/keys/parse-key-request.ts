@@ -2,7 +2,7 @@
 // API, because the first failure is reported. Hot path.
 
 import { ErrorCode, EtcdError } from "@kv/store";
-import { MAX_PATH_DEPTH } from "@kv/store/internal";
+import { MAX_PATH_DEPTH, parseTimestamp } from "@kv/store/internal";
 import {
   KEYS_NAMESPACE,
   newRequest,
@@ -111,6 +111,7 @@ function keyRequestOf(raw: RawKeyRequest, form: KeyForm, now: () => bigint): Key
   if (request.refresh === true) checkRefresh(request.val, ttl);
   checkDepth(request.path);
   if (ttl !== null) request.expiration = expirationNanos(now(), ttl);
+  if (form.expiresBy !== null) request.expiration = limitExpiration(request.expiration, ttl, form.expiresBy);
   return { request, noValueOnSuccess };
 }
 
@@ -137,6 +138,14 @@ function checkRefresh(value: string, ttl: Uint64 | null): void {
 
 function expirationNanos(now: bigint, ttlSeconds: Uint64): bigint {
   return BigInt.asIntN(64, now + BigInt(ttlSeconds) * 1_000_000_000n);
+}
+
+/** Applies `expiresBy`, with which an update keeps a key's exact expiration although `ttl` is in whole seconds. */
+function limitExpiration(expiration: bigint, ttl: Uint64 | null, expiresBy: string): bigint {
+  const limit = parseTimestamp(expiresBy);
+  if (limit === null || limit <= 0n || ttl === null)
+    throw invalidField('"expiresBy" needs a timestamp and "ttl"');
+  return limit < expiration ? limit : expiration;
 }
 
 function parseIndex(name: string, text: string | null): Uint64 {
