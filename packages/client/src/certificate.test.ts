@@ -46,7 +46,7 @@ test("fails immediately if the server certificate is invalid on first contact", 
   const transport = serverWith(() => true);
   await using client = clientOf(transport);
 
-  await expect(client.watch("/a").next()).rejects.toMatchObject({ code: "E_TLS" });
+  await expect(client.watch("/a", { from: 1 }).next()).rejects.toMatchObject({ code: "E_TLS" });
   await expect(register(client, "/a", "1", { ttl: 60 })).rejects.toMatchObject({ code: "E_TLS" });
 
   expect(transport.sent).toHaveLength(2);
@@ -73,7 +73,7 @@ test.each([
 test("fails a running watch if the client certificate has expired", async () => {
   const rejection = Object.assign(new Error("refused"), { code: "ERR_SSL_SSLV3_ALERT_CERTIFICATE_EXPIRED" });
   await using client = clientOf(serverWith((request) => request > 1, rejection));
-  const events = client.watch("/a");
+  const events = client.watch("/a", { from: 1 });
   await events.next();
 
   await expect(events.next()).rejects.toMatchObject({ code: "E_TLS" });
@@ -93,7 +93,7 @@ test("fails immediately if an advertised URL is not in the certificate's SANs", 
   });
   await client.sync();
 
-  await expect(client.watch("/a").next()).rejects.toMatchObject({ code: "E_TLS" });
+  await expect(client.watch("/a", { from: 1 }).next()).rejects.toMatchObject({ code: "E_TLS" });
 });
 
 test.each([

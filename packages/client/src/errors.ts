@@ -30,6 +30,8 @@ export type ClientErrorCode =
   | "E_TAKEN"
   /** The value of a typed key does not match its schema. */
   | "E_INVALID_VALUE"
+  /** An update does not say whether to keep, replace or remove its key's TTL or lease. */
+  | "E_HAS_EXPIRY"
   /** A counter's key does not contain a counter value. */
   | "E_NOT_A_COUNTER"
   /** The outcome of a write cannot be determined, because the server has cleared that part of its history. */

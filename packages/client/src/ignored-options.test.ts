@@ -63,7 +63,7 @@ test("every write rejects an unknown option of any value, and changes nothing", 
     compareAndDelete: (options) => keys.compareAndDelete("/a", { prevIndex: 1, ...options }),
     mkdir: (options) => keys.mkdir("/d", options),
     setDir: (options) => keys.setDir("/d", options),
-    updateDir: (options) => keys.updateDir("/d", options),
+    updateDir: (options) => keys.updateDir("/d", { ttl: null, ...options }),
     "Txn.check": (options) => client.txn().check({ key: "/a", exists: true, ...options }),
     "Txn.set": (options) => client.txn().set("/a", "1", options),
     "Txn.append": (options) => client.txn().append("/d", "1", options),
@@ -113,7 +113,7 @@ test("no write of the keys API succeeds with a condition that does not hold", as
     refresh: (key, options) => keys.refresh(key, 600, options),
     mkdir: (key, options) => keys.mkdir(key, options),
     setDir: (key, options) => keys.setDir(key, options),
-    updateDir: (key, options) => keys.updateDir(key, options),
+    updateDir: (key, options) => keys.updateDir(key, { ttl: null, ...options }),
     delete: (key, options) => keys.delete(key, options),
   };
 

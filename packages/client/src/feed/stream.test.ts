@@ -136,7 +136,9 @@ describe("Client.watch on streams", () => {
       stream(9, [changed(8)]),
     );
     await using client = new Client({ endpoints: [server.url] });
-    expect(await take(client.watch("/a"), 1)).toMatchObject([{ node: { modifiedIndex: 8 } }]);
+    expect(await take(client.watch("/a", { startsWhenRead: true }), 1)).toMatchObject([
+      { node: { modifiedIndex: 8 } },
+    ]);
     expect(server.lines).toEqual([
       "GET /v2/keys/a?wait=true",
       "GET /kv/features",
@@ -205,7 +207,7 @@ describe.each([
       inCluster(stream(50, [changed(51)]), "2"),
     );
     await using client = new Client({ endpoints: [server.url], clock: instantClock(900) });
-    expect(await take(client.changes("/a"), 3)).toMatchObject(expected);
+    expect(await take(client.changes("/a", { from: 8 }), 3)).toMatchObject(expected);
     expect(server.lines.at(-1)).toContain("from=51");
   });
 
@@ -220,7 +222,7 @@ describe.each([
       inCluster(polled(51), "2"),
     );
     await using client = new Client({ endpoints: [server.url] });
-    expect(await take(client.watch("/a", { stream: false }), 3)).toMatchObject(expected);
+    expect(await take(client.watch("/a", { from: 8, stream: false }), 3)).toMatchObject(expected);
     expect(server.lines.at(-1)).toContain("waitIndex=51");
   });
 
@@ -242,7 +244,7 @@ it("a stream remembers the log ID while it is on a member that sends none", asyn
     withLogId(stream(50, [changed(11)]), "2"),
   );
   await using client = new Client({ endpoints: [server.url], clock: instantClock(900) });
-  expect(await take(client.changes("/a"), 4)).toMatchObject([
+  expect(await take(client.changes("/a", { from: 8 }), 4)).toMatchObject([
     { index: 8 },
     { index: 9 },
     { index: 10 },

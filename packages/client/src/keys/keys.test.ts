@@ -26,7 +26,7 @@ describe("requests", () => {
     ["set", (c) => c.keys.set("/a", "v w&x"), "PUT /v2/keys/a", "value=v+w%26x"],
     ["set empty", (c) => c.keys.set("/a", ""), "PUT /v2/keys/a", "value="],
     ["set bytes", (c) => c.keys.set("/a", Uint8Array.of(0, 255)), "PUT /v2/keys/a", "value=%00%FF"],
-    ["set with a TTL", (c) => c.keys.set("/a", "v", { ttl: 0 }), "PUT /v2/keys/a", "ttl=0&value=v"],
+    ["set with a TTL", (c) => c.keys.set("/a", "v", { ttl: 1 }), "PUT /v2/keys/a", "ttl=1&value=v"],
     ["set with a null TTL", (c) => c.keys.set("/a", "v", { ttl: null }), "PUT /v2/keys/a", "value=v"],
     ["create", (c) => c.keys.create("/a", "v"), "PUT /v2/keys/a?prevExist=false", "value=v"],
     [
@@ -45,13 +45,13 @@ describe("requests", () => {
     ["refresh", (c) => c.keys.refresh("/a", 30), "PUT /v2/keys/a?prevExist=true", "refresh=true&ttl=30"],
     [
       "compare and swap",
-      (c) => c.keys.compareAndSwap("/a", "new", { prevValue: "old one", prevIndex: 3 }),
+      (c) => c.keys.compareAndSwap("/a", "new", { prevValue: "old one", prevIndex: 3, ttl: null }),
       "PUT /v2/keys/a?prevIndex=3&prevValue=old+one",
       "value=new",
     ],
     [
       "compare a value that is too long for a URL",
-      (c) => c.keys.compareAndSwap("/a", "new", { prevValue: "<".repeat(1_000) }),
+      (c) => c.keys.compareAndSwap("/a", "new", { prevValue: "<".repeat(1_000), ttl: null }),
       "PUT /v2/keys/a",
       `prevValue=${"%3C".repeat(1_000)}&value=new`,
     ],
@@ -81,7 +81,12 @@ describe("requests", () => {
       "ttl=9",
     ],
     ["set a directory", (c) => c.keys.setDir("/d"), "PUT /v2/keys/d?dir=true", ""],
-    ["update a directory", (c) => c.keys.updateDir("/d"), "PUT /v2/keys/d?dir=true&prevExist=true", ""],
+    [
+      "update a directory",
+      (c) => c.keys.updateDir("/d", { ttl: null }),
+      "PUT /v2/keys/d?dir=true&prevExist=true",
+      "",
+    ],
   ])("encodes %s", async (_name, call, line, body) => {
     const [request] = await requestsOf(call);
 
@@ -207,12 +212,12 @@ test("confines requests to the prefix and strips it from responses", async () =>
   await using client = new Client({ endpoints: [server.url], prefix: "services//web/" });
 
   const { node } = await client.keys.get("/../..", { recursive: true });
-  const { value: event } = await client.watch("/a").next();
+  const { value: event } = await client.watch("/a", { from: 7 }).next();
 
   expect(node).toMatchObject({ key: "", nodes: [{ key: "/a", value: "1" }] });
   expect(event).toMatchObject({ type: "event", action: "delete", node: { key: "" } });
   expect(server.lines).toEqual([
     "GET /v2/keys/services/web/?recursive=true",
-    "GET /v2/keys/services/web/a?wait=true",
+    "GET /v2/keys/services/web/a?wait=true&waitIndex=7",
   ]);
 });

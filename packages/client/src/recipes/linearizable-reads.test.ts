@@ -49,11 +49,11 @@ describe.each([
   });
 
   test("a release removes the lock's empty directory", async () => {
-    const held = await lock(client, "/lock", { ...(await lifetime()), removeEmptyDirectory: true });
+    const held = await lock(client, "/lock", await lifetime());
 
     await held.release();
 
-    expect(await member.cluster.keys.find("/lock")).toBeNull();
+    await expect.poll(() => member.cluster.keys.find("/lock")).toBeNull();
   });
 
   test("an election has its leader", async () => {

@@ -1,16 +1,24 @@
 import { expect, onTestFinished, test, vi } from "vitest";
-import { campaign, Client, EtcdError, EtcdErrorCode, lock, tryLock } from "../index.ts";
+import { campaign, Client, EtcdError, lock, tryLock } from "../index.ts";
+import { Reaper } from "../ownership/reaper.ts";
 import { startTestServer } from "../testing/index.ts";
 
 const NAME = "/locks/order-1";
-const KEEPS = { ttl: 60 };
-const REMOVES = { ttl: 60, removeEmptyDirectory: true };
+const KEEPS = { ttl: 60, removeEmptyDirectory: false };
+const REMOVES = { ttl: 60 };
+
+/** Waits until the client has finished its removals. */
+const settled = (client: Client) =>
+  expect.poll(() => Reaper.of(client).isBusy, { interval: 2, timeout: 4_000 }).toBe(false);
 
 async function start(featureLevel: 0 | 3 = 3) {
   const server = await startTestServer({ featureLevel });
   onTestFinished(() => server.close());
   const { client, url } = server;
-  const exists = async () => (await client.keys.find(NAME)) !== null;
+  const exists = async () => {
+    await settled(client);
+    return (await client.keys.find(NAME)) !== null;
+  };
   const untilKeys = (count: number) =>
     vi.waitFor(async () => expect((await client.keys.get(NAME)).node.nodes).toHaveLength(count), {
       interval: 2,
@@ -19,23 +27,27 @@ async function start(featureLevel: 0 | 3 = 3) {
   return { client, url, exists, untilKeys };
 }
 
-test.each([0, 3] as const)("at level %i, a release removes the directory only on request", async (level) => {
-  const { client, exists } = await start(level);
-  await (await lock(client, NAME, KEEPS)).release();
-  expect(await exists()).toBe(true);
+test.each([0, 3] as const)(
+  "at level %i, a release removes the directory unless told to keep it",
+  async (level) => {
+    const { client, exists } = await start(level);
+    await (await lock(client, NAME, KEEPS)).release();
+    expect(await exists()).toBe(true);
 
-  await (await lock(client, NAME, REMOVES)).release();
+    await (await lock(client, NAME, REMOVES)).release();
 
-  expect((await client.keys.get("/locks")).node.nodes ?? []).toEqual([]);
-});
+    await settled(client);
+    expect((await client.keys.get("/locks")).node.nodes ?? []).toEqual([]);
+  },
+);
 
 test("applies to tryLock, elections and leased locks", async () => {
   const { client, exists } = await start();
-  await using lease = await client.lease(KEEPS);
+  await using lease = await client.lease({ ttl: 60 });
   for (const acquire of [
     () => tryLock(client, NAME, REMOVES),
     () => campaign(client, NAME, "a", REMOVES),
-    () => lock(client, NAME, { lease, removeEmptyDirectory: true }),
+    () => lock(client, NAME, { lease }),
   ]) {
     const held = (await acquire())!;
     await held.release();
@@ -54,6 +66,7 @@ test("keeps the key of a client that joins just before the removal", async () =>
   });
 
   await first.release();
+  await settled(client);
 
   expect((await client.keys.get(NAME)).node.nodes).toMatchObject([{ key: nextKey }]);
 });
@@ -84,6 +97,7 @@ test("keeps a file at the lock's path, and hidden keys in its directory", async 
   await expect(lock(client, "/file", REMOVES)).rejects.toMatchObject({ errorCode: 104 });
   await (await lock(client, NAME, REMOVES)).release();
 
+  await settled(client);
   for (const key of ["/file", `${NAME}/_hidden`])
     expect((await client.keys.get(key)).node.value).toBe("data");
 });
@@ -92,6 +106,7 @@ test("a second release sends no request", async () => {
   const { client, exists } = await start();
   const held = await lock(client, NAME, REMOVES);
   await held.release();
+  await settled(client);
   await client.keys.mkdir(NAME);
 
   await held.release();
@@ -99,7 +114,7 @@ test("a second release sends no request", async () => {
   expect(await exists()).toBe(true);
 });
 
-test("needs only the lock's permission, and reports a denial", async () => {
+test("needs only the lock's permission, and logs a denial", async () => {
   const { client, url } = await start();
   const access = { read: [`${NAME}/*`], write: [`${NAME}/*`] };
   await client.auth.createRole("worker", access);
@@ -110,11 +125,15 @@ test("needs only the lock's permission, and reports a denial", async () => {
   await using worker = new Client({ endpoints: [url], credentials: { username: "worker", password: "p" } });
 
   await (await lock(worker, NAME, REMOVES)).release();
+  await settled(worker);
   expect(await root.keys.find(NAME)).toBeNull();
 
   const held = await lock(worker, NAME, REMOVES);
   await root.auth.revokePermissions("worker", { read: access.read, write: [] });
-  await expect(held.release()).rejects.toMatchObject({ errorCode: EtcdErrorCode.Unauthorized });
+  using warn = vi.spyOn(console, "warn").mockReturnValue();
+  await held.release();
+  await settled(worker);
+  expect(warn).toHaveBeenCalledExactlyOnceWith(expect.stringContaining("cannot remove the directories"));
   expect((await root.keys.get(NAME)).node.nodes ?? []).toEqual([]);
 });
 
@@ -122,7 +141,7 @@ test("excludes clients with and without the option, and keeps their tokens incre
   const { client, exists } = await start();
   const tokens: number[] = [];
   let holders = 0;
-  const contend = async (options: typeof KEEPS, rounds: number): Promise<void> => {
+  const contend = async (options: typeof REMOVES, rounds: number): Promise<void> => {
     for (let round = 0; round < rounds; round++) {
       await using held = await lock(client, NAME, options);
       expect(++holders).toBe(1);
@@ -140,7 +159,7 @@ test("excludes clients with and without the option, and keeps their tokens incre
   expect(await exists()).toBe(false);
 });
 
-test("without the option, a failed acquisition keeps the directory", async () => {
+test("with the option off, a failed acquisition keeps the directory", async () => {
   const { client, exists, untilKeys } = await start();
   const holder = await lock(client, NAME, KEEPS);
   const cancel = new AbortController();
@@ -172,15 +191,34 @@ test("a release succeeds if another client removes the directory first", async (
   expect(await exists()).toBe(false);
 });
 
-test.each(["get", "delete"] as const)("a release retries a %s that fails in an election", async (method) => {
+test("the removal is retried if it fails in an election", async () => {
   const { client, url, exists } = await start();
   const held = await lock(client, NAME, REMOVES);
   const fields = { message: "Raft Internal Error", etcdCause: "", index: 0, endpoint: url, attempts: [] };
-  const spy = vi.spyOn(client.keys, method);
+  const spy = vi.spyOn(client.keys, "delete");
   spy.mockRejectedValueOnce(new EtcdError({ ...fields, errorCode: 300, status: 500 }));
 
   await held.release();
 
+  expect(await exists()).toBe(false);
   expect(spy).toHaveBeenCalledTimes(2);
+});
+
+test("a release does not wait for the removal, and closing the client does", async () => {
+  const { url, exists } = await start();
+  const client = new Client({ endpoints: [url] });
+  const held = await lock(client, NAME, REMOVES);
+  const released = Promise.withResolvers<void>();
+  const remove = client.keys.delete.bind(client.keys);
+  vi.spyOn(client.keys, "delete").mockImplementationOnce(async (...args) => {
+    await released.promise;
+    return remove(...args);
+  });
+
+  await held.release();
+  const closing = client.close();
+  released.resolve();
+  await closing;
+
   expect(await exists()).toBe(false);
 });

@@ -6,30 +6,24 @@
 
 import type { Client } from "../client.ts";
 import { EtcdError, EtcdErrorCode, isCode } from "../errors.ts";
+import { warnOnce } from "../ignored-options.ts";
 import { Reaper } from "../ownership/reaper.ts";
 import { isRetryable } from "../retry.ts";
 import type { RequestOptions } from "../transport/api-request.ts";
 import { inDirectory } from "./directory-access.ts";
 import { LockLine } from "./lock-line.ts";
 
-/**
- * Removes `directory` if it is empty, and returns the server's rejection, if any. An outage is retried until `timeoutMs`
- * has passed or `signal` aborts. The directory then stays, as it does after a crash.
- */
-export async function removeIfEmpty(
-  client: Client,
-  directory: string,
-  timeoutMs: number,
-  signal?: AbortSignal,
-): Promise<EtcdError | null> {
-  let rejection: EtcdError | null = null;
-  const remove = (limits: RequestOptions): Promise<void> =>
+/** Removes `directory` in the background if it is empty. After a long outage it stays, as it does after a crash. */
+export function removeIfEmpty(client: Client, directory: string): void {
+  const { DirectoryNotEmpty, KeyNotFound, NotDirectory, RootReadOnly } = EtcdErrorCode;
+  Reaper.of(client).start((limits) =>
     removeOnce(client, directory, limits).catch((error: unknown) => {
       if (isRetryable(error) || !(error instanceof EtcdError)) throw error;
-      if (!isCode(error, EtcdErrorCode.DirectoryNotEmpty, EtcdErrorCode.KeyNotFound)) rejection = error;
-    });
-  await Reaper.of(client).remove(remove, timeoutMs, signal);
-  return rejection;
+      const { message } = error;
+      if (!isCode(error, DirectoryNotEmpty, KeyNotFound, NotDirectory, RootReadOnly))
+        warnOnce(`kv cannot remove the directories of released locks: ${message}`);
+    }),
+  );
 }
 
 async function removeOnce(client: Client, directory: string, limits: RequestOptions): Promise<void> {

@@ -190,7 +190,7 @@ describe("lock", () => {
     const client = connect();
     const held = await time.run(lock(client, "/lock", { ttl: TTL }));
     await time.run(held.release());
-    await client.close();
+    await time.run(client.close());
 
     await expect(time.run(held[Symbol.asyncDispose]())).resolves.toBeUndefined();
   });

@@ -142,19 +142,18 @@ describe("a client's endpoint without a scheme", () => {
   test.each([
     ["https", { tls, credentials }],
     ["https", { tls, refreshCredentials: () => credentials }],
-    ["http", { tls }],
+    ["https", { tls }],
     ["http", { credentials }],
-    ["http", { tls: {}, credentials }],
+    ["https", { tls: {}, credentials }],
   ])("means %s with the options of row %#", (scheme, options) => {
     expect(new Client({ ...given, ...options }).endpoints).toEqual([`${scheme}://a:1`, "http://b:1"]);
-    expect(new Client(options).endpoints).toEqual(["http://127.0.0.1:2379"]);
+    expect(new Client(options).endpoints).toEqual([`${scheme}://127.0.0.1:2379`]);
   });
 
   test("means https after setTls, and in the option of one request", async () => {
     const sent: string[] = [];
     await using client = new Client({
       ...given,
-      credentials,
       onRequest: ({ endpoint }) => void sent.push(endpoint),
     });
 

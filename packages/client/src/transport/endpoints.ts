@@ -148,7 +148,7 @@ function shuffle(items: string[], random: () => number): void {
   }
 }
 
-const DEFAULT_ENDPOINTS = ["http://127.0.0.1:2379"];
+const DEFAULT_ENDPOINTS = ["127.0.0.1:2379"];
 /** Matches the ways to write the default endpoint, or only its host or port. */
 const DEFAULT_ADDRESS = /^((http:\/\/)?(127\.0\.0\.1|localhost)(:2379)?\/?|2379|)$/;
 /** Matches the names under which other clients take a server's address. */

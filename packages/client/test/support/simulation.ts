@@ -117,6 +117,8 @@ export class SimulatedServer {
   /** Executes a request immediately. */
   reply(request: TransportRequest): WireAnswer {
     const url = new URL(request.path, "http://server");
+    if (url.pathname === "/kv/txn")
+      return { status: 404, index: this.index, body: Promise.resolve("404 page not found") };
     const key = decodeURIComponent(url.pathname.slice("/v2/keys".length)).replace(/\/$/, "");
     const query = url.searchParams;
     if (request.method === "GET" || request.method === "HEAD") {
