@@ -3,7 +3,7 @@
 import { startTestServer } from "@kv/client/testing";
 import type { TestServer } from "@kv/client/testing";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from "vitest";
-import { argumentLimit } from "./cli/ignored-input.ts";
+import { argumentLimit } from "./cli/unused-input.ts";
 import { COMMANDS, SECTIONS } from "./commands.ts";
 import type { Call, Command } from "./cli/command.ts";
 import { kvctl } from "../test/support/run-program.ts";
@@ -43,10 +43,9 @@ describe.each(ALL)("%s", (path, command) => {
     expect(stderr.includes("-o json is ignored")).toBe(WITHOUT_DATA.some((pattern) => pattern.test(path)));
   });
 
-  test("warns about arguments beyond its synopsis", async () => {
+  test("rejects arguments beyond its synopsis", async () => {
     const { stderr } = await parse([...path.split(" "), "1", "2", "3", "4"]);
-    const isSilent = /\.\.\.|…/.test(command.usage) || ["get", "cluster-health"].includes(path);
-    expect(stderr.includes("extra arguments")).toBe(!isSilent);
+    expect(stderr.includes("too many arguments")).toBe(!/\.\.\.|…/.test(command.usage));
   });
 
   test("declares every time span as a duration", () => {
@@ -104,13 +103,37 @@ describe("against a server", () => {
   });
 
   test.each([
-    ["set /k hello world", "extra arguments are ignored: world"],
-    ["set /k hello --ttl 50 --ttl 60", "--ttl is repeated"],
-  ])("%s succeeds with a warning", async (line, warning) => {
-    expect(await run(line)).toEqual({
-      exitCode: 0,
-      stdout: "hello\n",
-      stderr: expect.stringContaining(warning),
-    });
+    ["set /k hello world", 1, "too many arguments: world"],
+    ["rm /k /b/k", 1, "too many arguments: /b/k"],
+    ["set /k new --ttl 50 --ttl 60", 1, "--ttl is repeated"],
+    ["set /k new --endpoints 127.0.0.1:1", 1, "--endpoints is repeated"],
+    ["set --ttl 60 /k new --swap-with-value other", 4, "Compare failed"],
+    ["set /k new --swap-with-value=", 1, "--swap-with-value must not be empty"],
+    ["set /k new --swap-with-index 0", 1, "--swap-with-index must be at least 1"],
+    ["rm /k --with-value=", 1, "--with-value must not be empty"],
+    ["rm --dir /k --with-index -1", 1, "--with-index must be at least 1"],
+    ["update /k new", 1, "keep it with --keep-ttl"],
+    ["set /k new --swap-with-value old", 1, "keep it with --keep-ttl"],
+    ["set /k new --keep-ttl", 1, "--keep-ttl needs"],
+    ["update /k new --keep-ttl --ttl 5", 1, "--keep-ttl cannot be used"],
+    ["update /k new --ttl 10000000000", 4, "ttl must be"],
+    ["updatedir /k", 1, "--ttl required"],
+  ])("%s fails and changes nothing", async (line, exitCode, message) => {
+    const { node } = await server.client.keys.set("/k", "old", { ttl: 600 });
+
+    expect(await run(line)).toEqual({ exitCode, stdout: "", stderr: expect.stringContaining(message) });
+    expect((await server.client.keys.get("/k")).etcdIndex).toBe(node.modifiedIndex);
+  });
+
+  test.each([
+    ["update /k new --keep-ttl", true],
+    ["set /k new --swap-with-value old --keep-ttl", true],
+    ["update /k new --ttl 0", false],
+    ["set /k new", false],
+  ])("%s keeps the TTL: %s", async (line, keeps) => {
+    const { node } = await server.client.keys.set("/k", "old", { ttl: 600 });
+
+    expect(await run(line)).toEqual({ exitCode: 0, stdout: "new\n", stderr: "" });
+    expect((await server.client.keys.get("/k")).node.expiration).toBe(keeps ? node.expiration : null);
   });
 });

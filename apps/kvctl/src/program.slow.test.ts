@@ -362,16 +362,16 @@ describe("rm --recursive", () => {
   });
 
   test.each([
-    ["--recursive /d --with-value WRONG", tree, /^Warning: .* without checking --with-value;/],
-    ["--dir /d/a --with-index=1", leaf, /^Warning: .* without checking --with-index;/],
-    ["--dir /d --with-index 3", tree, /^$/], // as recorded from etcdctl
-    ["--recursive --with-value v /d/a", leaf, /^$/],
-  ])("warns a script if rm %s loses a condition", async (line, node, stderr) => {
-    await using server = await serve((response) => response.end(JSON.stringify({ action: "delete", node })));
-
-    expect((await run(["--no-sync", "--endpoints", server.url, "rm", ...line.split(" ")])).stderr).toMatch(
-      stderr,
+    ["--recursive /d --with-value WRONG", "DELETE /v2/keys/d?prevValue=WRONG"],
+    ["--dir /d/a --with-index=1", "DELETE /v2/keys/d/a?prevIndex=1"],
+  ])("rm %s sends its condition", async (line, request) => {
+    await using server = await serve((response) =>
+      response.end(JSON.stringify({ action: "delete", node: leaf })),
     );
+
+    await run(["--no-sync", "--endpoints", server.url, "rm", ...line.split(" ")]);
+
+    expect(server.seen).toEqual([request]);
   });
 
   test("reconnects after the prompt, so that --total-timeout restarts", async () => {
@@ -494,28 +494,15 @@ test("member add passes on a gateway's error", async () => {
   expect(await run(argv)).toEqual({ exitCode: 1, stdout: "", stderr: `${message}\n` });
 });
 
-test("warns on a terminal if a variable overrides a flag", async () => {
+test("an endpoint flag beats the variable of another one", async () => {
   await using server = await serve((response) => response.end(JSON.stringify(KEY)));
-  const environment = { ETCDCTL_ENDPOINTS: server.url };
-  const argv = ["--no-sync", "--peers", "http://127.0.0.1:1", "get", "/a"];
+  const argv = ["--no-sync", "--peers", server.url, "get", "/a"];
 
-  expect(await stderrOnTerminal(argv, environment)).toBe(
-    `Warning:  --peers is ignored because ETCDCTL_ENDPOINTS is set; using ${server.url}\n`,
-  );
-  expect(await run(argv, environment)).toEqual({ exitCode: 0, stdout: "v\n", stderr: "" });
-});
-
-test("warns about a misplaced condition flag", async () => {
-  await using server = await serve((response) => response.end(JSON.stringify(KEY)));
-  const set = ["--no-sync", "--endpoints", server.url, "set", "--ttl", "5", "/a", "v"];
-
-  expect(await stderrOnTerminal([...set, "--swap-with-index", "3"])).toMatch(
-    /^Warning: {2}--swap-with-index is treated as an argument here; /,
-  );
-  expect(await stderrOnTerminal([...set, "--", "--ttl"])).toMatch(
-    /^Warning: {2}extra arguments are ignored: --ttl /,
-  );
-  expect((await run([...set, "--swap-with-index", "3"])).stderr).toContain("ignored: --swap-with-index 3");
+  expect(await run(argv, { ETCDCTL_ENDPOINTS: "http://127.0.0.1:1" })).toEqual({
+    exitCode: 0,
+    stdout: "v\n",
+    stderr: "",
+  });
 });
 
 test.each([

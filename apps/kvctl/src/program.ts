@@ -3,7 +3,6 @@
 import { nearest } from "@kv/shared/suggest";
 import { COMMANDS, SECTIONS } from "./commands.ts";
 import { backup } from "./commands/backup.ts";
-import { execWatch } from "./commands/exec-watch.ts";
 import type { Call, Command, CommandTree, Confirm } from "./cli/command.ts";
 import { credentialsOf } from "./connection/credentials.ts";
 import type { Credentials } from "./connection/credentials.ts";
@@ -14,10 +13,9 @@ import { describeFailure, reasonsOf } from "./errors/format-error.ts";
 import { HELP_FLAG, parseCommandFlags, parseFlags, usageError } from "./flags/flags.ts";
 import type { Flag, Level } from "./flags/flags.ts";
 import { GLOBAL_FLAGS, VERSION_FLAG, parseGlobals } from "./flags/global-flags.ts";
-import type { GlobalOptions } from "./flags/global-flags.ts";
 import { commandHelp, groupHelp } from "./cli/help.ts";
 import { CERTIFICATE_HINT, hintFor, NO_QUORUM_HINT } from "./cli/hints.ts";
-import { warnAboutIgnoredInput } from "./cli/ignored-input.ts";
+import { rejectRepeatedFlags, rejectSurplus } from "./cli/unused-input.ts";
 import { equivalentOf } from "./cli/equivalents.ts";
 import { productOf } from "./cli/product.ts";
 import type { Printer } from "./io/print.ts";
@@ -93,18 +91,14 @@ async function runCommand(
 ): Promise<ExitCode> {
   const { printer, confirm, environment } = deps;
   const end = command.takesProgram === true && argv.includes("--") ? argv.indexOf("--") : argv.length;
-  const parsed = parseCommandFlags(argv.slice(0, end), levelOf(path, command.flags), command.literalCount);
-  const { flags, ignoredFlag } = parsed;
+  const parsed = parseCommandFlags(argv.slice(0, end), levelOf(path, command.flags), command.programAt);
+  const { flags } = parsed;
   const words = [...parsed.words, ...argv.slice(end)];
   if (flags.has("help")) {
     printer.text(commandHelp(path, command));
     return ExitCode.Success;
   }
-  // etcdctl ignores misplaced flags silently, but an ignored condition or endpoint can destroy a key.
-  // exec-watch is exempt because its arguments belong to another program.
-  if (ignoredFlag !== null && command !== execWatch) {
-    printer.hint(`Warning:  ${ignoredFlag} is treated as an argument here; put flags directly after ${path}`);
-  }
+  rejectRepeatedFlags(command, path, flags);
   const globals = parseGlobals(
     parseFlags([...globalArgv, ...parsed.globalArgv], GLOBAL_LEVEL).flags,
     environment,
@@ -117,26 +111,15 @@ async function runCommand(
   let hasSynced = false;
   let hasSentWrite = false;
   let lastSession: Session | null = null;
-  let { overridden } = globals;
+  let login: Promise<Credentials | undefined> | null = null;
+  const credentials: Call["credentials"] = () => (login ??= credentialsOf(globals, printer));
   const warnings = [...globals.shadowed];
-  let pendingSettings: Promise<GlobalOptions> | null = null;
-  const settings: Call["settings"] = (endpoints) => {
-    for (const warning of warnings.splice(0)) printer.warn(warning);
-    return endpoints === undefined
-      ? (pendingSettings ??= settingsOf(globals, printer))
-      : settingsOf({ ...globals, endpoints }, printer);
-  };
-  const logins = new Map<string | null, Promise<Credentials | undefined>>();
-  const credentials: Call["credentials"] = async (given) => {
-    const used = given ?? (await settings());
-    if (!logins.has(used.username)) logins.set(used.username, credentialsOf(used, printer));
-    return logins.get(used.username);
-  };
-  // A command validates its arguments before it connects. Warn only then, so that no warning precedes a rejection.
-  let isAccepted = false;
+  if (globals.output === "json" && command.hasJson !== true)
+    warnings.push(`-o json is ignored, because ${path} has no JSON output`);
+  // A command validates its arguments before it connects. Its own errors, which may be etcdctl's, come first.
   const accept = (): void => {
-    if (!isAccepted) warnAboutIgnoredInput(command, path, { words, flags, globals, printer });
-    isAccepted = true;
+    rejectSurplus(command, path, words);
+    for (const warning of warnings.splice(0)) printer.warn(warning);
   };
   try {
     const exitCode = await command.run({
@@ -147,28 +130,19 @@ async function runCommand(
       printer,
       confirm,
       credentials,
-      settings,
       connect: async (options = {}) => {
         accept();
-        if (overridden !== null) {
-          const { flag, variable } = overridden;
-          const used = environment[variable] ?? "";
-          printer.hint(`Warning:  ${flag} is ignored because ${variable} is set; using ${used}`);
-        }
-        overridden = null; // warn only once
         // Loaded lazily, because it pulls in the client and the HTTP stack.
         const { selectResponsiveEndpoint, openSession } = await import("./connection/session.ts");
-        const used = await settings();
-        if (options.waits === true && used.outage !== null) pendingSettings = null;
         const session = await openSession({
           ...options,
-          globals: used,
+          globals,
           printer,
           style,
           product,
           sync,
           onChange: () => (hasSentWrite = true),
-          credentials: options.credentials ?? (await credentials(used)),
+          credentials: options.credentials ?? (await credentials()),
         });
         hasSynced = session.isAdvertised;
         lastSession = session;
@@ -187,9 +161,7 @@ async function runCommand(
     const labels = isBare ? [] : await diagnose(error, { hasSentWrite, session: lastSession });
     printer.noteLines(withDiagnosis(failure.text + reasons.join(""), labels));
     // Add a hint for common mistakes. Except for the certificate hint, scripts do not see it.
-    const { hasDefaultEndpoints, caFile, certFile, proxy } = await Promise.resolve(
-      pendingSettings ?? globals,
-    ).catch(() => globals);
+    const { hasDefaultEndpoints, caFile, certFile, proxy } = globals;
     const hint = hintFor(error, {
       hasSynced,
       hasDefaultEndpoints,
@@ -204,12 +176,6 @@ async function runCommand(
       printer.hint("The change may have been applied, or may still be applied. Check before you retry.");
     return failure.exitCode;
   }
-}
-
-async function settingsOf(globals: GlobalOptions, printer: Printer): Promise<GlobalOptions> {
-  if (globals.etcdctl3Variables === null) return globals;
-  const { applyEtcdctl3Variables } = await import("./connection/etcdctl3-variables.ts");
-  return applyEtcdctl3Variables(globals, globals.etcdctl3Variables, printer);
 }
 
 function levelOf(path: string, flags: readonly Flag[]): Level {

@@ -213,7 +213,7 @@ export class RunWriter {
     const condition = this.#versionIndex === null ? { prevExist: false } : { prevIndex: this.#versionIndex };
     try {
       const value = versionValue(mark, this.#storesHidden);
-      const { node } = await client.keys.set(root + VERSION_KEY, value, { ...condition, signal });
+      const { node } = await client.keys.set(root + VERSION_KEY, value, { ...condition, ttl: null, signal });
       this.#swapped(node.modifiedIndex, mark);
       return true;
     } catch (error) {
@@ -266,7 +266,7 @@ async function writeOne(target: Target, { key, before, after, isReplaced, move }
     const options = {
       ...condition,
       dir: after.value === null || undefined,
-      ttl: after.ttl ?? undefined,
+      ttl: after.ttl,
       lease: after.lease,
       signal,
     };

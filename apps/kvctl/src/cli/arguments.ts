@@ -41,25 +41,27 @@ export async function valueArgument({ words, credentials, printer }: Call): Prom
   return readValue();
 }
 
-/** Returns the TTL in seconds, or undefined for no TTL. */
-export function ttlFlag({ flags }: Call): number | undefined {
-  return positive(flags.seconds("ttl"));
+/** Returns the TTL in seconds, null if the flag says that the key does not expire, or undefined without the flag. */
+export function ttlFlag({ flags }: Call): number | null | undefined {
+  const ttl = flags.seconds("ttl");
+  return ttl === undefined || ttl > 0 ? ttl : null;
 }
 
-/** Returns the compare conditions. As in etcdctl, an empty value or index 0 means no condition. */
+/**
+ * Returns the compare conditions.
+ *
+ * @throws {KvctlError} E_ARGUMENT for an empty value or an index below 1, which the server takes for no condition
+ */
 export function compareFlags(
   { flags }: Call,
   names: { readonly value: string; readonly index: string },
 ): { prevValue: string | undefined; prevIndex: number | undefined } {
   const prevValue = flags.text(names.value);
-  return {
-    prevValue: prevValue === "" ? undefined : prevValue,
-    prevIndex: positive(flags.integer(names.index)),
-  };
-}
-
-function positive(value: number | undefined): number | undefined {
-  return value !== undefined && value > 0 ? value : undefined;
+  const prevIndex = flags.integer(names.index);
+  if (prevValue === "")
+    throw argumentError(`--${names.value} must not be empty; to match an empty value, use --${names.index}`);
+  if (prevIndex !== undefined && prevIndex < 1) throw argumentError(`--${names.index} must be at least 1`);
+  return { prevValue, prevIndex };
 }
 
 /**

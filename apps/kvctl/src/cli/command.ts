@@ -10,7 +10,7 @@ import type { ConnectOptions, Session } from "../connection/session.ts";
 
 export interface Command {
   readonly name: string;
-  /** The argument synopsis shown in help. Arguments beyond it cause a warning, unless `run` rejects them. */
+  /** The argument synopsis shown in help. `connect` rejects further arguments, so an offline command must do that itself. */
   readonly usage: string;
   readonly summary: string;
   /** Sentences that follow the summary in the command's own help. */
@@ -26,15 +26,10 @@ export interface Command {
   readonly hasTable?: true;
   /** Whether the command supports `-o json`, as it must if it prints data. Otherwise the flag causes a warning. */
   readonly hasJson?: true;
-  /** The surplus arguments about which only a terminal is warned, to match etcdctl's recorded stderr. */
-  readonly hidesSurplus?: "all" | "flags";
   /** Whether shell completion offers file names as arguments. Default: false. */
   readonly takesFiles?: true;
-  /**
-   * How many leading arguments may be arbitrary text, even the name of a global flag. With 0, flags are accepted
-   * in any position. Default: 1.
-   */
-  readonly literalCount?: number;
+  /** The position of the argument that names a program, if the `--` before it is optional. */
+  readonly programAt?: number;
   /** Whether a program follows `--`. `words` then includes the `--`. */
   readonly takesProgram?: true;
   /** Runs the command. Without an exit code, it succeeds. Thrown errors are formatted by format-error.ts. */
@@ -62,10 +57,8 @@ export interface Call {
   readonly printer: Printer;
   /** Returns a confirmation prompt, or null if the session is not interactive. */
   readonly confirm: () => Confirm | null;
-  /** Returns the credentials of `settings`, prompting on first use. Call it before reading anything else from stdin. */
-  readonly credentials: (settings?: GlobalOptions) => Promise<Credentials | undefined>;
-  /** Returns `globals` with the variables of etcdctl 3, as far as they fit the server at `endpoints`. */
-  readonly settings: (endpoints?: readonly string[]) => Promise<GlobalOptions>;
+  /** Returns the credentials, prompting on first use. Call it before reading anything else from stdin. */
+  readonly credentials: () => Promise<Credentials | undefined>;
   /** Opens a session, which the command must dispose of. */
   readonly connect: (options?: ConnectOptions) => Promise<Session>;
 }

@@ -12,7 +12,6 @@ export const apply: Command = {
     "Each value in the file becomes a key under DIR. To revert the last change, run 'kvctl undo DIR'. To list all changes, run 'kvctl history DIR'.",
   example: "kvctl apply /config --file base.yaml --file production.yaml --prune",
   hasJson: true,
-  literalCount: 0,
   flags: [
     ...FILE_FLAGS,
     { name: "prune", kind: "boolean", help: "delete keys that the file lacks, unless hidden or expiring" },

@@ -14,8 +14,6 @@ export interface AuthCommand<T> extends Pick<
   "name" | "usage" | "summary" | "details" | "example" | "hasJson"
 > {
   readonly flags?: readonly Flag[];
-  /** See `ConnectOptions`. Default: false. */
-  readonly setsPassword?: boolean;
   /** Parses the arguments. It runs before connecting, and throws if they are invalid. */
   readonly read: (call: Call) => T;
   /** Executes the command and returns the lines to print, or a report if it has JSON output. */
@@ -28,20 +26,14 @@ interface Report {
   readonly json: object;
 }
 
-export function authCommand<T>({
-  read,
-  run,
-  flags = [],
-  setsPassword = false,
-  ...about
-}: AuthCommand<T>): Command {
+export function authCommand<T>({ read, run, flags = [], ...about }: AuthCommand<T>): Command {
   return {
     ...about,
     flags,
     style: "members",
     run: async (call) => {
       const input = read(call);
-      await using session = await call.connect({ writes: true, setsPassword });
+      await using session = await call.connect({ writes: true });
       const output = await run(session, input, call.printer);
       if ("json" in output && call.globals.output === "json") return call.printer.json(output.json);
       for (const line of "json" in output ? output.lines : output) call.printer.line(line);

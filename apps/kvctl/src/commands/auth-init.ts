@@ -50,13 +50,13 @@ export const init: Command = {
 };
 
 /** Takes root's password from the global flags, or prompts for it. */
-async function rootCredentials({ globals, printer, settings }: Call): Promise<Credentials> {
-  const { username: named, certFile } = await settings();
-  if (globals.username === null && certFile !== null && !/^root(?::|$)/.test(named ?? "root"))
-    throw new KvctlError("E_ARGUMENT", "auth init runs as root; unset ETCDCTL_USER");
+async function rootCredentials({ globals, printer }: Call): Promise<Credentials> {
   const username = globals.username ?? "root";
   if (!/^root(?::.|$)/s.test(username))
-    throw new KvctlError("E_ARGUMENT", "auth init runs as root; unset --username and ETCDCTL_USERNAME");
+    throw new KvctlError(
+      "E_ARGUMENT",
+      "auth init runs as root; unset --username, ETCDCTL_USERNAME and ETCDCTL_USER",
+    );
   const isGiven = username !== "root" || globals.password !== null || globals.passwordFile !== null;
   const given = isGiven ? await credentialsOf({ ...globals, username }, printer) : undefined;
   if (given !== undefined) return given;

@@ -54,7 +54,6 @@ export const clusterHealth: Command = {
   summary: "check the health of each member",
   example: "kvctl cluster-health --watch --interval 5s",
   hasJson: true,
-  hidesSurplus: "all",
   flags: [
     { name: "forever", short: "f", kind: "boolean", help: "repeat the check until interrupted" },
     {

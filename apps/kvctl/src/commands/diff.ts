@@ -20,7 +20,6 @@ export const diff: Command = {
   summary: "compare a subtree with another one or a file, ignoring TTLs; exit with 6 if they differ",
   example: "kvctl diff /config/staging /config/production",
   hasJson: true,
-  literalCount: 0,
   flags: [
     ...FILE_FLAGS,
     { name: "quorum", short: "q", kind: "boolean", help: "use a linearizable (quorum) read" },

@@ -12,6 +12,5 @@ export const dns: Command = {
     { name: "domain", kind: "text", help: "domain of the services' names (default: kv.internal)" },
     { name: "ttl", kind: "duration", help: "how long resolvers may cache a record (default: 5s)" },
   ],
-  literalCount: 0,
   run: async (call) => (await import("../dns/dns.ts")).runDns(call),
 };

@@ -1,4 +1,6 @@
-// `exec-watch` runs a program for each event, without waiting for the previous run to finish.
+// `exec-watch` runs a program for each event, one run at a time and in the order of the events.
+//
+// Events wait in memory for their run. If they waited on the server, a slow program would outlast its history.
 
 import type { ChildProcess } from "node:child_process";
 import { once } from "node:events";
@@ -12,9 +14,10 @@ export const execWatch: Command = {
   name: "exec-watch",
   usage: "KEY -- PROGRAM [ARGUMENTS…]",
   summary: "run a program for each change of a key, until interrupted",
+  details: "Runs never overlap, so the newest value applies last.",
   example: "kvctl exec-watch /config/color -- printenv ETCD_WATCH_VALUE",
   flags: WATCH_FLAGS,
-  literalCount: Infinity,
+  programAt: 1,
   run: async (call) => {
     const [, program, ...programArguments] = call.words;
     if (program === undefined) throw argumentError("key and command to exec required");
@@ -23,25 +26,34 @@ export const execWatch: Command = {
       import("../process/launcher.ts"),
     ]);
     inheritance();
-    const running = new Set<ChildProcess>();
-    for await (const event of watchedEvents(call)) {
-      if (isDirectoryEvent(event)) call.printer.note(`Ignored dir ${event.node.key} change`);
-      else {
-        const { variables, missing } = variablesOf(event);
-        for (const reason of missing) call.printer.warn(reason);
-        const problem = await start(running, () =>
-          startProgram([program, ...programArguments], { variables, streams: [1, 2] }),
-        );
-        if (problem === null) continue;
-        // etcdctl prints no newline here.
-        call.printer.noteText(`exec: ${JSON.stringify(program)}: ${problem}`);
-        return ExitCode.Failed;
+    const stop = new AbortController();
+    let exitCode: ExitCode = ExitCode.Success;
+    const runFor = async (event: ChangeEvent): Promise<void> => {
+      if (stop.signal.aborted) return;
+      const { variables, missing } = variablesOf(event);
+      for (const reason of missing) call.printer.warn(reason);
+      const problem = await runToExit(() =>
+        startProgram([program, ...programArguments], { variables, streams: [1, 2] }),
+      );
+      if (problem === null) return;
+      // etcdctl prints no newline here.
+      call.printer.noteText(`exec: ${JSON.stringify(program)}: ${problem}`);
+      exitCode = ExitCode.Failed;
+      stop.abort();
+    };
+    let lastRun = Promise.resolve();
+    try {
+      for await (const event of watchedEvents(call, stop)) {
+        if (isDirectoryEvent(event)) call.printer.note(`Ignored dir ${event.node.key} change`);
+        else lastRun = lastRun.then(() => runFor(event));
       }
+    } finally {
+      stop.abort();
     }
-    // After an interrupt, wait for the child processes. After a failure, exit immediately, because a
-    // long-running child would hide that the watch has stopped.
-    await Promise.all([...running].map((child) => once(child, "exit")));
-    return ExitCode.Success;
+    // After an interrupt, wait for the running program. After a failure, exit immediately, because a
+    // long-running program would hide that the watch has stopped.
+    await lastRun;
+    return exitCode;
   },
 };
 
@@ -79,16 +91,13 @@ function variablesOf({ action, node }: ChangeEvent): {
 }
 
 /**
- * Spawns the program and keeps it in `running` until it exits. Resolves to null, or to the reason why
- * spawning failed. The program's exit code is ignored.
+ * Runs the program. Resolves to null when it exits, or to the reason why spawning failed. The program's exit code is
+ * ignored.
  */
-async function start(running: Set<ChildProcess>, spawn: () => ChildProcess): Promise<string | null> {
+async function runToExit(spawn: () => ChildProcess): Promise<string | null> {
   try {
     // spawn throws some errors synchronously, for example if the script is open for writing.
-    const child = spawn();
-    await once(child, "spawn");
-    running.add(child);
-    child.once("exit", () => running.delete(child));
+    await once(spawn(), "exit");
     return null;
   } catch (error) {
     if (!(error instanceof Error)) throw error;

@@ -12,7 +12,6 @@ export const exec: Command = {
     { name: "hidden", kind: "texts", help: "also pass this hidden key, relative to DIR; may be repeated" },
     { name: "wait", kind: "duration", help: "retry for this long if kv is unavailable (default: try once)" },
   ],
-  literalCount: 0,
   takesProgram: true,
   run: async (call) => (await import("../exec/exec.ts")).runExec(call),
 };

@@ -17,7 +17,6 @@ export const exportCommand: Command = {
   summary: "print a subtree as JSON lines, with TTLs and without hidden keys",
   example: "kvctl export --format yaml /config",
   hasJson: true,
-  literalCount: 0,
   flags: [
     { name: "format", kind: "text", help: "jsonl (default), or yaml, json or env without expiring keys" },
     {

@@ -19,7 +19,6 @@ export const get: Command = {
   summary: "print the value of a key",
   example: "kvctl get /config/color",
   hasJson: true,
-  hidesSurplus: "all",
   flags: [
     { name: "sort", kind: "boolean", help: "ignored; accepted for compatibility with etcdctl" },
     { name: "quorum", short: "q", kind: "boolean", help: "use a linearizable (quorum) read" },

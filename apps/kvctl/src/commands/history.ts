@@ -27,7 +27,6 @@ export const undo: Command = {
     "Without KEY or --change, it lists the changes. With KEY alone, it reverts the last change of that key or directory.",
   example: "kvctl undo /config",
   hasJson: true,
-  literalCount: 0,
   flags: [
     YES,
     DRY_RUN,
@@ -66,7 +65,6 @@ export const history: Command = {
   summary: "print each change of a key or directory, with the command that reverts it",
   example: "kvctl history /config --limit 10",
   hasJson: true,
-  literalCount: 0,
   flags: [
     { name: "limit", kind: "integer", help: "print the last N changes, from older sources if needed" },
     ...SOURCE_FLAGS,
@@ -83,7 +81,6 @@ export const rollback: Command = {
   summary: "restore a past state of a directory or key, except for expiring keys",
   example: "kvctl rollback /config --to 90m --dry-run",
   hasJson: true,
-  literalCount: 0,
   flags: [
     { name: "to", kind: "text", help: "an index, an RFC 3339 time, or an age such as 90m" },
     DRY_RUN,

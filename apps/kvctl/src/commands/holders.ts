@@ -14,9 +14,12 @@ export const lock: Command = {
       kind: "duration",
       help: "exit with 75 after this long; 0 tries once (default: no limit)",
     },
-    { name: "remove-empty-dir", kind: "boolean", help: "remove DIR afterwards, unless another client waits" },
+    {
+      name: "remove-empty-dir",
+      kind: "boolean",
+      help: "remove DIR afterwards, unless another client waits (default: true)",
+    },
   ],
-  literalCount: 0,
   takesProgram: true,
   run: async (call) => (await import("../holders/lock.ts")).runLock(call),
 };
@@ -33,7 +36,6 @@ export const register: Command = {
     { name: "check-tcp", kind: "text", help: "health check: this HOST:PORT accepts a connection" },
     { name: "check-cmd", kind: "text", help: "health check: this shell command exits with 0" },
   ],
-  literalCount: 0,
   takesProgram: true,
   run: async (call) => (await import("../holders/register.ts")).runRegister(call),
 };

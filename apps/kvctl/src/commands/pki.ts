@@ -20,7 +20,6 @@ export const init: Command = {
     { name: "data-dir", kind: "text", help: "data directory on each host (default: data, in its folder)" },
     { name: "level", kind: "integer", help: "feature level; 1 and 2 mean 3 (default: 3)" },
   ],
-  literalCount: 0,
   run: async (call) => (await import("../pki/directory.ts")).initCluster(call),
 };
 
@@ -34,7 +33,6 @@ const issue: Command = {
     { name: "client", kind: "boolean", help: "the names are clients instead of members" },
     { name: "renew", kind: "boolean", help: "replace the key and certificate, keeping the subject and SANs" },
   ],
-  literalCount: 0,
   run: async (call) => (await import("../pki/directory.ts")).issueCertificates(call),
 };
 

@@ -21,6 +21,5 @@ export const pull: Command = {
     { name: "owner", kind: "text", help: "USER[:GROUP] of new files and directories" },
     { name: "allow-empty", kind: "boolean", help: "delete the files if no keys remain" },
   ],
-  literalCount: 0,
   run: async (call) => (await import("../pull/pull.ts")).runPull(call),
 };

@@ -13,7 +13,6 @@ export const rm: Command = {
   summary: "remove a key",
   example: "kvctl rm --recursive /config/old",
   hasJson: true,
-  hidesSurplus: "flags",
   flags: [
     { name: "dir", kind: "boolean", help: "also remove an empty directory" },
     {
@@ -44,13 +43,6 @@ export const rm: Command = {
       return keys.delete(key, { dir, recursive, signal });
     };
     const result = await removal();
-    // Like etcdctl, kvctl ignores flags after the key if other flags precede it, and warns only on a terminal. A script
-    // must learn that it lost a condition, except for an empty directory, where etcdctl's recorded stderr is empty.
-    const ignored = call.words.slice(1).find((word) => /^--?with-(?:value|index)\b/.test(word));
-    if (ignored !== undefined && !call.printer.isStderrTerminal && (recursive || !result.node.dir))
-      call.printer.warn(
-        `${key} was removed without checking ${ignored.split("=")[0]}; put all flags before the key`,
-      );
     if (!result.node.dir) call.printer.result(result, call.globals.output);
     return ExitCode.Success;
   },

@@ -33,7 +33,6 @@ const add = authCommand({
     { name: "read", kind: "texts", help: "directory that the user may read; may be repeated" },
     { name: "no-password", kind: "boolean", help: "set a random password, for a user with a certificate" },
   ],
-  setsPassword: true,
   read: newUser,
   run: async ({ client, signal }, { name, password: given, permissions }, printer) => {
     // The same request would change the password of an existing user.
@@ -128,7 +127,6 @@ const passwd = authCommand({
   usage: "NAME",
   summary: "change the password of a user",
   example: "kvctl user passwd web",
-  setsPassword: true,
   read: userName,
   run: async ({ client, signal }, name, printer) => {
     // If the user does not exist, the request would create it.

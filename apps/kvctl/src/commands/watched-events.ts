@@ -27,17 +27,19 @@ export const WATCH_FLAGS: readonly Flag[] = [
 const RECONNECT_LIMIT = 1;
 
 /**
- * Yields the events for the key argument until SIGINT.
+ * Yields the events for the key argument until `interrupt` aborts, which SIGINT causes.
  *
  * @throws {EtcdError} 401 if the index was cleared and --resume is not set. Scripts rely on this to reread
  *   the key.
  */
-export async function* watchedEvents(call: Call): AsyncGenerator<ChangeEvent, void, void> {
+export async function* watchedEvents(
+  call: Call,
+  interrupt: AbortController = new AbortController(),
+): AsyncGenerator<ChangeEvent, void, void> {
   const key = keyArgument(call);
   const after = call.flags.integer("after-index") ?? 0;
   if (after < 0) throw argumentError("--after-index must not be negative");
   const resumes = call.flags.has("resume");
-  const interrupt = new AbortController();
   const onInterrupt = (): void => interrupt.abort();
   process.once("SIGINT", onInterrupt);
   call.printer.neverBlock();
@@ -53,6 +55,7 @@ export async function* watchedEvents(call: Call): AsyncGenerator<ChangeEvent, vo
       // arrives.
       timeoutMs: resumes ? undefined : 0,
       stream: resumes, // without --resume, send the same requests as etcdctl
+      startsWhenRead: true,
       signal: interrupt.signal,
     });
     for await (const event of events) {
@@ -78,5 +81,5 @@ export function isDirectoryEvent({ node, prevNode }: ChangeEvent): boolean {
 /** Imports outage.ts on demand, because every command loads this module at startup. */
 async function connectToResume(call: Call, signal: AbortSignal): Promise<Session> {
   const { waitUnlessSyncing } = await import("../connection/outage.ts");
-  return waitUnlessSyncing(call.globals, (waits) => call.connect({ failsOver: true, waits }), signal);
+  return waitUnlessSyncing(call.globals, () => call.connect({ failsOver: true }), signal);
 }

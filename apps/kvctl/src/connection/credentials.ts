@@ -1,10 +1,13 @@
 // Resolves the user name and password from flags, the environment, a file or a prompt.
 
-import { KvctlError } from "../errors/kvctl-error.ts";
+import { KvctlError, argumentError } from "../errors/kvctl-error.ts";
 import type { GlobalOptions } from "../flags/global-flags.ts";
 import type { Printer } from "../io/print.ts";
 import { PASSWORD_PROMPT, readPassword } from "../io/stdin.ts";
+import { isTerminal } from "../io/terminal.ts";
 import { decodeText, isRereadable, readUserFile } from "../io/text-file.ts";
+
+const STDIN = 0;
 
 export interface Credentials {
   readonly username: string;
@@ -33,6 +36,8 @@ export async function credentialsOf(
   if (colon >= 0) return { username: username.slice(0, colon), password: username.slice(colon + 1) };
   if (passwordFile !== null) return fromFile(username, passwordFile);
   if (password !== null) return { username, password };
+  if (!globals.mayPipePassword && !isTerminal(STDIN))
+    throw argumentError("ETCDCTL_USER has no password; set ETCDCTL_PASSWORD");
   return { username, password: await readPassword(PASSWORD_PROMPT, printer) };
 }
 

@@ -170,10 +170,11 @@ const ENDPOINTS: Record<string, (address: string, scheme: string) => Source> = {
 };
 
 describe.each(Object.keys(CERTIFICATES))("with %s", (certificate) => {
-  test.each(Object.keys(USERS))("and %s, kvctl acts as that user or as a guest", async (user) => {
+  test.each(Object.keys(USERS))("and %s, kvctl acts as that user or fails", async (user) => {
     const hasTls = certificate !== "no TLS setting";
-    const hasCertificate = hasTls && !certificate.endsWith("alone");
-    const isValid = !user.endsWith(" password");
+    // The foreign CA matters only with TLS.
+    const isValid = (scheme: string): boolean =>
+      !user.endsWith(" password") && !(certificate.includes("foreign") && scheme === "https");
     for (const [endpoint, sourceOf] of Object.entries(ENDPOINTS))
       for (const scheme of ["http", "https"]) {
         [seen, actors, local] = [[], [], scheme === "http" ? plain : lenient];
@@ -185,12 +186,7 @@ describe.each(Object.keys(CERTIFICATES))("with %s", (certificate) => {
         );
 
         const fits = endpoint === "a URL" || hasTls === (scheme === "https");
-        // Only the variables of etcdctl 3 can be omitted, and the user only together with the certificate.
-        const isOptional = "ETCDCTL_USER" in USERS[user]![1];
-        const mayBeGuest = fits
-          ? !hasCertificate
-          : hasTls && (!hasCertificate || certificate === "ETCDCTL_CERT");
-        const expected = fits && isValid ? ["web"] : isOptional && mayBeGuest ? ["guest"] : [];
+        const expected = fits && isValid(scheme) ? ["web"] : [];
         const row = `${endpoint}, ${scheme}`;
         expect([actors, exitCode === 0], row).toEqual([expected, expected.length > 0]);
         expect(fits ? [] : seen.filter((request) => request.startsWith("http ")), row).toEqual([]);
@@ -248,7 +244,6 @@ test.each([
   [[], { ETCDCTL_CERT: file("b/admin.crt") }, "ETCDCTL_CERT is ignored, because ETCDCTL_CERT_FILE"],
   [["--cert", cert], { ETCDCTL_CERT_FILE: "other" }, "ETCDCTL_CERT_FILE is ignored, because --cert"],
   [["--cert-file", cert], { ETCDCTL_CERT: "other" }, "ETCDCTL_CERT is ignored, because --cert-file"],
-  [["--cert-file", cert, "--cert", "other"], {}, "--cert is ignored, because --cert-file"],
   [["--cert", cert.replace("/a/", "/a/./")], V3, null],
 ])("kvctl names the certificate that it uses if they differ: %#", async (flags, environment, warning) => {
   const { stderr } = await run(`https://${secure}`, { ...OWN, ...environment }, ...flags, "get", "/a");
@@ -270,21 +265,15 @@ describe.each(
     ["register", "/closed", "up"],
   ].map((argv) => ({ argv, name: argv.slice(0, 3).join(" ") })),
 )("$name", ({ argv }) => {
-  test.each([
-    ["variables that fit", () => lenient, { ...V3, ETCDCTL_USER: "web:pw" }, "https web:pw"],
-    ["variables for another cluster", () => plain, { ...V3, ETCDCTL_USER: "web:pw" }, "http"],
-    ["a missing file", () => `http://${plain}`, { ETCDCTL_CACERT: file("missing") }, "http"],
-    ["a user without a password", () => lenient, { ...V3, ETCDCTL_USER: "web" }, "https web:"],
-  ])("with %s, it does not matter when the server starts", async (_, endpoint, environment, request) => {
-    isAuthEnabled = false;
+  test("it does not matter when the server starts", async () => {
     const outcomes: object[] = [];
     for (const count of [0, 1, 3]) {
       [seen, refusedConnections] = [[], count];
-      const { exitCode, stderr } = await kvctl(["--endpoints", endpoint(), ...argv], environment);
-      outcomes.push({ exitCode, request: seen[0], warnings: stderr.match(/.*ETCDCTL.*/g) });
+      const { exitCode } = await kvctl(["--endpoints", lenient, ...argv], { ...V3, ETCDCTL_USER: "web:pw" });
+      outcomes.push({ exitCode, request: seen[0] });
     }
 
-    expect(outcomes).toEqual(outcomes.map(() => ({ ...outcomes[0], request })));
+    expect(outcomes).toEqual(outcomes.map(() => ({ ...outcomes[0], request: "https web:pw" })));
   });
 });
 
@@ -329,12 +318,15 @@ test("auth init does not replace a named user who has a certificate with root", 
     "init",
   );
 
-  expect([stderr, seen]).toEqual(["auth init runs as root; unset ETCDCTL_USER\n", []]);
+  expect([stderr, seen]).toEqual([
+    "auth init runs as root; unset --username, ETCDCTL_USERNAME and ETCDCTL_USER\n",
+    [],
+  ]);
 });
 
 test.each([
   ["the same cluster", () => [`https://${secure}`, undefined]],
-  ["a target that needs no variables", () => [plain, `https://${secure}`]],
+  ["another cluster", () => [`http://${plain}`, `https://${secure}`]],
 ])("a migration to %s does not write as the certificate's user", async (_, endpointsOf) => {
   const [endpoints, from] = endpointsOf();
   vi.mocked(moveToV3).mockImplementationOnce((call) =>
@@ -354,80 +346,45 @@ test.each([
   expect(actors).toEqual(["web", "web"]);
 });
 
-test("etcdctl's TLS settings imply https without a password too", async () => {
+test("TLS settings imply https without a password too", async () => {
   await run(secure, V3, "get", "/a");
-  await run(secure, OWN, "--cacert", ca, "get", "/a");
+  await run(secure, OWN, "get", "/a");
 
   expect(seen).toEqual(["https", "https"]);
-});
-
-test("kvctl's own flag wins, with a warning", async () => {
-  const { stderr } = await run(secure, OWN, "-u", "root:secret", "--user", "a:b", "get", "/a");
-
-  expect([stderr, seen]).toEqual([
-    "Warning:  --user is ignored, because --username is set\n",
-    ["https root:secret"],
-  ]);
 });
 
 test.each([
   [OWN, ["-u", "root:secret", "get", "/a"]],
   [V3, ["-u", "root:secret", "get", "/a"]],
   [{}, ["--cacert", ca, "get", "/a"]],
+  [OWN, ["set", "/a", "secret"]],
+  [V3, ["set", "/a", "secret"]],
+  [{ ETCDCTL_INSECURE_TRANSPORT: "false" }, ["set", "/a", "secret"]],
+  [{ ETCDCTL_INSECURE_SKIP_TLS_VERIFY: "true" }, ["set", "/a", "secret"]],
   [OWN, ["user", "add", "app:secret"]],
   [V3, ["user", "passwd", "app"]],
   [{ ...OWN, ETCDCTL_PASSWORD: "secret" }, ["auth", "init"]],
-])("with TLS settings, no password reaches a server without TLS: %#", async (environment, argv) => {
+])("with TLS settings, nothing reaches a server without TLS: %#", async (environment, argv) => {
   const { exitCode } = await run(plain, environment, ...argv);
 
   expect([exitCode > 0, seen]).toEqual([true, []]);
 });
 
-test("an explicit http:// is obeyed, and kvctl's own TLS settings alone imply nothing", async () => {
+test("an explicit http:// is obeyed", async () => {
   await run(`http://${plain}`, { ...V3, ETCDCTL_USER: "root:secret" }, "get", "/a");
-  await run(plain, OWN, "get", "/a");
 
-  expect(seen).toEqual(["http root:secret", "http"]);
+  expect(seen).toEqual(["http root:secret"]);
 });
 
 test.each([
-  ["a server without TLS", () => plain, { ...V3, ETCDCTL_USER: "root:secret" }, ["http"]],
-  [
-    "a demand for TLS",
-    () => plain,
-    { ETCDCTL_INSECURE_TRANSPORT: "false", ETCDCTL_USER: "root:secret" },
-    ["http"],
-  ],
-  [
-    "unverified TLS",
-    () => plain,
-    { ETCDCTL_INSECURE_SKIP_TLS_VERIFY: "true", ETCDCTL_USER: "root:secret" },
-    ["http"],
-  ],
-  ["a missing file", () => `http://${plain}`, { ETCDCTL_CACERT: file("missing") }, ["http"]],
-  ["a certificate without a key", () => `http://${plain}`, { ETCDCTL_CERT: cert }, ["http"]],
-  ["a user without a password", () => plain, { ETCDCTL_USER: "root" }, ["http"]],
-  ["a denied user", () => `https://${lenient}`, { ETCDCTL_USER: "a:b" }, ["https a:b", "https"]],
-])(
-  "a command that works without etcdctl's variables survives %s",
-  async (_, endpoint, environment, requests) => {
-    const { stdout, stderr } = await run(endpoint(), environment, "get", "/a");
+  ["a missing file", { ETCDCTL_CACERT: file("missing") }, []],
+  ["a certificate without a key", { ETCDCTL_CERT: cert }, []],
+  ["a user without a password", { ETCDCTL_USER: "root" }, []],
+  ["a denied user", { ETCDCTL_USER: "a:b" }, ["http a:b"]],
+])("%s in etcdctl's variables fails a command that a guest may run", async (_, environment, requests) => {
+  const { exitCode } = await run(`http://${plain}`, environment, "get", "/a");
 
-    expect([stdout, seen]).toEqual(["1\n", requests]);
-    expect(stderr).toMatch(/^Warning: .*ETCDCTL_USER.*\n$/);
-  },
-);
-
-test("a user without a password is not needed if authentication is disabled", async () => {
-  isAuthEnabled = false;
-
-  expect(await run(plain, { ETCDCTL_USER: "root" }, "get", "/a")).toMatchObject({ exitCode: 0, stderr: "" });
-});
-
-test("the user's denial is reported if guests are denied too", async () => {
-  const { stderr } = await run(plain, { ETCDCTL_USER: "a:b" }, "get", "/private");
-
-  expect([stderr, seen]).toEqual([expect.stringContaining("denied (a:b)"), ["http a:b", "http"]]);
+  expect([exitCode > 0, seen]).toEqual([true, requests]);
 });
 
 test("a user without a password does not fall back to etcdctl's certificate", async () => {

@@ -37,16 +37,10 @@ export async function retryOutages<T>(
 /** Connects for a command that exits if its first sync fails, but waits for the server with --no-sync. */
 export function waitUnlessSyncing<T>(
   globals: GlobalOptions,
-  connect: (waits: boolean) => Promise<T>,
+  connect: () => Promise<T>,
   signal: AbortSignal,
 ): Promise<T> {
-  return globals.sync
-    ? connect(false)
-    : retryOutages(
-        () => connect(true),
-        signal,
-        () => undefined,
-      );
+  return globals.sync ? connect() : retryOutages(connect, signal, () => undefined);
 }
 
 /** Resolves after `ms`, or as soon as `signal` aborts. */

@@ -2,10 +2,8 @@
 // endpoints. Only commands that contact a server load this file.
 
 import { constants } from "node:buffer";
-import { Readable } from "node:stream";
 import { Client, ClientError, EtcdError } from "@kv/client";
 import { parseEndpoint } from "@kv/client/internal";
-import type { Transport } from "@kv/client";
 import { trustSystemCas } from "@kv/shared/system-ca";
 import { usableFromHere } from "./usable-urls.ts";
 import type { Credentials } from "./credentials.ts";
@@ -30,8 +28,6 @@ const LEADER_SEARCH_MAX_MS = 3_000;
 
 /** Bounds the delay that the leader probe adds to a failed command. */
 const LEADER_PROBE_MS = 500;
-
-const UNAUTHORIZED = 401;
 
 /** An open client and the command's deadline. */
 export interface Session extends AsyncDisposable {
@@ -64,10 +60,6 @@ export interface ConnectOptions {
   readonly lists?: boolean;
   /** The command writes, so it needs a member that has a leader. */
   readonly writes?: boolean;
-  /** The command repeats `connect` during an outage, which then fails until a server has decided the settings. */
-  readonly waits?: boolean;
-  /** The command sends a user's new password. */
-  readonly setsPassword?: boolean;
 }
 
 export interface SessionOptions extends ConnectOptions {
@@ -90,24 +82,17 @@ export interface SessionOptions extends ConnectOptions {
  */
 export async function openSession(options: SessionOptions): Promise<Session> {
   const { globals, printer, credentials, sync } = options;
-  const {
-    failsOver = false,
-    limitsDialing = false,
-    lists = false,
-    writes = false,
-    setsPassword = false,
-  } = options;
-  if (options.waits === true && globals.outage !== null)
-    throw globals.sync ? syncError(globals.outage, options) : globals.outage;
+  const { failsOver = false, limitsDialing = false, lists = false, writes = false } = options;
   const tls = readTlsFiles(globals);
   const transport = new HttpTransport(tls, globals.proxy, limitsDialing || lists ? globals.timeoutMs : 0);
   const { timeoutMs, totalTimeoutMs } = lists ? globals.listing : globals;
   const { signal, restart } = deadline(totalTimeoutMs);
   const isTimeoutSet = globals.listing.totalTimeoutMs === globals.totalTimeoutMs;
-  const sender = globals.isUserOptional ? withOptionalUser(transport, printer) : transport;
-  const { discoverySrv } = globals;
+  const { discoverySrv, usesTls } = globals;
   const discovered =
-    discoverySrv === null ? null : await (await import("./srv.ts")).discoverEndpoints(discoverySrv, signal);
+    discoverySrv === null
+      ? null
+      : await (await import("./srv.ts")).discoverEndpoints(discoverySrv, usesTls, signal);
   const clientOf = (endpoints: readonly string[]): Client =>
     new Client({
       endpoints,
@@ -119,7 +104,7 @@ export async function openSession(options: SessionOptions): Promise<Session> {
       probeAfterMs: failsOver ? undefined : 0,
       // Allow the largest possible string, so that a million keys can be listed or exported.
       responseLimitBytes: constants.MAX_STRING_LENGTH,
-      transport: sender,
+      transport,
       credentials,
       refreshCredentials: credentials?.reread,
       onRequest: (request) => {
@@ -127,7 +112,7 @@ export async function openSession(options: SessionOptions): Promise<Session> {
         if (globals.debug) printer.request(request);
       },
     });
-  let client = clientOf(discovered ?? endpointsOf(globals, setsPassword || credentials !== undefined));
+  let client = clientOf(discovered ?? endpointsOf(globals));
   const configured = client.endpoints;
   // The transport would load them within the first request's timeout, which a busy machine can use up.
   if (globals.caFile === null && configured.some((url) => url.startsWith("https:"))) trustSystemCas();
@@ -161,30 +146,6 @@ export async function openSession(options: SessionOptions): Promise<Session> {
     clusterIds: transport.clusterIds,
     isLeaderless: () => isLeaderless(client.endpoints, new HttpTransport(tls, globals.proxy, 0)),
     [Symbol.asyncDispose]: close,
-  };
-}
-
-/** Returns a transport that repeats a denied request without its credentials. A denied request has no effect. */
-function withOptionalUser(transport: HttpTransport, printer: Printer): Transport {
-  let hasWarned = false;
-  return {
-    reportsSending: transport.reportsSending,
-    close: () => transport.close(),
-    send: async (request) => {
-      const response = await transport.send(request);
-      const { authorization, ...headers } = request.headers;
-      if (response.status !== UNAUTHORIZED || authorization === undefined) return response;
-      const denial: Uint8Array[] = [];
-      for await (const chunk of response.body) denial.push(chunk);
-      const second = await transport.send({ ...request, headers });
-      if (second.status === UNAUTHORIZED) {
-        for await (const _ of second.body);
-        return { ...response, body: Readable.from(denial) };
-      }
-      if (!hasWarned) printer.warn("ETCDCTL_USER was denied, so kvctl has repeated the request without it");
-      hasWarned = true;
-      return second;
-    },
   };
 }
 

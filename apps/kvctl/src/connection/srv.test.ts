@@ -21,6 +21,12 @@ const resolvePlainOnly: ResolveSrv = async (name) => {
   return [{ name: "p1", port: 1, priority: 0, weight: 0 }];
 };
 
+test("with TLS settings, never returns an http endpoint", async () => {
+  await expect(srvEndpoints("example.test", resolvePlainOnly, true)).rejects.toMatchObject({
+    code: "E_AWAY",
+  });
+});
+
 const resolveNothing: ResolveSrv = (name) => Promise.reject(new Error(`querySrv ENOTFOUND ${name}`));
 
 test("fails without a fallback if both lookups fail", async () => {

@@ -12,12 +12,16 @@ const LOOKUPS = [
 ];
 
 /** Runs {@link srvEndpoints} with the system resolver, and cancels the lookup if `signal` is aborted. */
-export async function discoverEndpoints(domain: string, signal: AbortSignal | undefined): Promise<string[]> {
+export async function discoverEndpoints(
+  domain: string,
+  usesTls: boolean,
+  signal: AbortSignal | undefined,
+): Promise<string[]> {
   const resolver = new Resolver();
   const cancel = (): void => resolver.cancel();
   signal?.addEventListener("abort", cancel, { once: true });
   try {
-    return await srvEndpoints(domain, (name) => resolver.resolveSrv(name));
+    return await srvEndpoints(domain, (name) => resolver.resolveSrv(name), usesTls);
   } catch (cause) {
     if (signal?.aborted !== true) throw cause;
     throw srvError(domain, "no DNS response within --total-timeout", cause);
@@ -27,15 +31,16 @@ export async function discoverEndpoints(domain: string, signal: AbortSignal | un
 }
 
 /**
- * Returns the domain's endpoints, https first and then by priority.
+ * Returns the domain's endpoints, https first and then by priority. With `usesTls`, it returns only https.
  *
  * @throws {KvctlError} E_COMMAND if there are none. Falling back to other endpoints could reach the wrong
  *   cluster.
  */
-export async function srvEndpoints(domain: string, resolve: ResolveSrv): Promise<string[]> {
-  const found = await Promise.allSettled(LOOKUPS.map(({ service }) => resolve(`${service}.${domain}`)));
+export async function srvEndpoints(domain: string, resolve: ResolveSrv, usesTls = false): Promise<string[]> {
+  const lookups = LOOKUPS.filter(({ scheme }) => scheme === "https" || !usesTls);
+  const found = await Promise.allSettled(lookups.map(({ service }) => resolve(`${service}.${domain}`)));
   const reasons = found.flatMap((lookup) => (lookup.status === "rejected" ? [String(lookup.reason)] : []));
-  if (reasons.length === LOOKUPS.length) {
+  if (reasons.length === lookups.length) {
     const hint = reasons.some((reason) => reason.includes("EBADRESP"))
       ? ": some Node.js versions reject SRV responses with compressed names; use --endpoints or another Node.js version"
       : "";
@@ -48,7 +53,7 @@ export async function srvEndpoints(domain: string, resolve: ResolveSrv): Promise
       .toSorted((a, b) => a.priority - b.priority)
       .map(({ name, port }) => ({ host: name.replace(/\.$/, ""), port }))
       .filter(({ host }) => host !== "") // the target "." means "service not offered"
-      .map(({ host, port }) => `${LOOKUPS[offset]?.scheme}://${host}:${port}`);
+      .map(({ host, port }) => `${lookups[offset]?.scheme}://${host}:${port}`);
   });
   if (endpoints.length > 0) return endpoints;
   throw srvError(domain, "the records list no endpoints");

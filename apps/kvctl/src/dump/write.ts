@@ -199,7 +199,7 @@ async function mayHaveTtl({ keys }: Client, path: string): Promise<boolean> {
  */
 async function setDirectoryTtl({ keys }: Client, path: string, ttl: number | null): Promise<KeyResult> {
   try {
-    return await keys.updateDir(path, { ttl: ttl ?? undefined, idempotent: true });
+    return await keys.updateDir(path, { ttl, idempotent: true });
   } catch (cause) {
     if (!isRejectedUpdate(cause)) throw cause;
     const hint = "if its other keys are not needed, remove the directory and retry";

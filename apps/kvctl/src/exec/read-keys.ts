@@ -46,7 +46,7 @@ async function readOnce(
   directories: readonly string[],
   hidden: readonly string[],
 ): Promise<readonly DirectoryState[]> {
-  await using session = await call.connect({ lists: true, waits: (call.flags.durationMs("wait") ?? 0) > 0 });
+  await using session = await call.connect({ lists: true });
   const states = await readDirectories(session, directories, hidden);
   const keys = states.flatMap(({ files }) => [...files.keys()]);
   const missing = hidden.find((root) => !keys.some((key) => isWithin(key, root)));

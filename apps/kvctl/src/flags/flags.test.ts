@@ -1,3 +1,4 @@
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { FlagValues, parseCommandFlags, parseDurationMs, parseFlags, parseSeconds } from "./flags.ts";
 import type { Flag, Level, ParsedFlags } from "./flags.ts";
@@ -83,12 +84,7 @@ describe("parseCommandFlags", () => {
   test.each<[string, string[], Record<string, string>, string[]]>([
     ["flags first", ["--ttl", "5", "a", "b"], { ttl: "5" }, ["a", "b"]],
     ["flags last", ["a", "b", "--ttl", "5", "-p"], { ttl: "5", p: "true" }, ["a", "b"]],
-    [
-      "flags between arguments end at the next argument",
-      ["a", "--ttl", "5", "b", "-p"],
-      { ttl: "5" },
-      ["a", "b", "-p"],
-    ],
+    ["flags between arguments", ["a", "--ttl", "5", "b", "-p"], { ttl: "5", p: "true" }, ["a", "b"]],
     ["no flags", ["a", "b"], {}, ["a", "b"]],
     ["a terminator first", ["--", "-a", "-1"], {}, ["-a", "-1"]],
     ["a terminator between words", ["a", "--", "-1"], {}, ["a", "-1"]],
@@ -104,28 +100,29 @@ describe("parseCommandFlags", () => {
     expect(given(parseCommandFlags(argv, LEVEL))).toEqual([flags, words]);
   });
 
-  test.each([
-    [["a", "--ttl", "5", "b", "-p"], "-p"],
-    [["-p", "a", "--ttl=5"], "--ttl=5"],
-    [["-p", "a", "--debug"], "--debug"],
-    [["-p", "a", "b", "--debug"], null],
-    [["-p", "a", "-1"], null],
-    [["-p", "a", "--", "--ttl"], null],
-    [["a", "--ttl", "5"], null],
-  ])("parsing %j reports %j as an ignored flag", (argv, ignoredFlag) => {
-    expect(parseCommandFlags(argv, LEVEL, 2).ignoredFlag).toBe(ignoredFlag);
+  test("the position of a flag does not matter", () => {
+    const parts = [["--ttl", "5"], ["-p"], ["--output", "--debug"], ["--debug"], ["a"], ["a"]];
+    const orders = fc.shuffledSubarray(parts, { minLength: parts.length });
+
+    fc.assert(
+      fc.property(orders, (order) => {
+        const parsed = parseCommandFlags(order.flat(), LEVEL);
+        expect(given(parsed)).toEqual([{ ttl: "5", p: "true", output: "--debug" }, ["a", "a"]]);
+        expect(parsed.globalArgv).toEqual(["--debug"]);
+      }),
+    );
   });
 
-  test.each([
-    [["--debug", "a"], 1, ["--debug"], ["a"]],
-    [["a", "-D=true", "-p"], 1, ["-D=true"], ["a"]],
-    [["-p", "a", "--debug"], 1, ["--debug"], ["a"]],
-    [["-p", "a", "--debug"], 2, [], ["a", "--debug"]],
-    [["-p", "a", "--output", "--debug"], 1, [], ["a", "--output", "--debug"]],
-    [["a", "--", "--debug"], 1, [], ["a", "--debug"]],
-    [["-p", "a", "sh", "--debug"], Infinity, [], ["a", "sh", "--debug"]],
-  ])("%j with %d literal arguments has the global flags %j", (argv, literalCount, globalArgv, words) => {
-    expect(parseCommandFlags(argv, LEVEL, literalCount)).toMatchObject({ globalArgv, words });
+  test("rejects an unknown flag after a flag and an argument", () => {
+    expect(() => parseCommandFlags(["-p", "a", "--tll=5"], LEVEL)).toThrow("unknown flag '--tll'");
+  });
+
+  test("leaves the words after a program's name to it, unless they are ambiguous", () => {
+    const parse = (...argv: string[]) => given(parseCommandFlags(argv, LEVEL, 1));
+
+    expect(parse("a", "-p", "sh", "-c", "x")).toEqual([{ p: "true" }, ["a", "sh", "-c", "x"]]);
+    expect(parse("a", "--", "sh", "-p")).toEqual([{}, ["a", "sh", "-p"]]);
+    for (const flag of ["-p", "--debug"]) expect(() => parse("a", "sh", flag)).toThrow("is ambiguous");
   });
 
   test.each([[["a", "--ttl"]], [["--ttl", "--", "a"]]])("rejects a flag without its value: %j", (argv) => {

@@ -1,8 +1,7 @@
 // Parses Go-style flags, as etcdctl does.
 //
 //   -recursive=true /a        one or two dashes; the value follows = or is the next argument
-//   /a b -ttl 60              a command's arguments may precede its flags
-//   --dir /a --ttl 60         flags end at the first argument after a flag: `--ttl 60` is ignored
+//   /a -ttl 60 b              a command's flags and arguments may be in any order, up to `--`
 //
 // No library parses this syntax. Using commander for help and suggestions alone would add 19 to 27 ms to
 // startup.
@@ -32,9 +31,7 @@ export interface Level {
   readonly flags: readonly Flag[];
   /** The level that defines the global flags, which are accepted here too. */
   readonly above?: Level;
-  /** If true, global flags are an error here, because they might be meant for another program. */
-  readonly rejectsGlobals?: boolean;
-  /** Whether an argument precedes the flags. If so, an unknown flag may have been meant as a value. */
+  /** Whether an argument precedes an unknown flag. If so, that flag may have been meant as a value. */
   readonly followsArgument?: boolean;
 }
 
@@ -61,7 +58,7 @@ export function parseFlags(argv: readonly string[], level: Level): ParsedFlags {
     if (match === null) break;
     const [, given = "", attached] = match;
     const flag = find(level.flags, given);
-    const global = level.rejectsGlobals === true ? [] : globalFlagAt(argv, at, level);
+    const global = globalFlagAt(argv, at, level);
     if (global.length > 0) {
       globalArgv.push(...global);
       at += global.length - 1;
@@ -75,8 +72,10 @@ export function parseFlags(argv: readonly string[], level: Level): ParsedFlags {
     }
     const { name, kind } = flag;
     if (kind === "boolean") {
-      if (isTrue(flag, attached, level)) values.set(name, "true");
+      const isOn = isTrue(flag, attached, level);
+      if (isOn) values.set(name, "true");
       else values.delete(name);
+      lists.set(name, [...(lists.get(name) ?? []), String(isOn)]);
       continue;
     }
     const value = attached ?? argv[++at];
@@ -88,53 +87,42 @@ export function parseFlags(argv: readonly string[], level: Level): ParsedFlags {
   return { flags: new FlagValues(values, lists, level.path), words, globalArgv };
 }
 
-export interface ParsedCommandFlags extends ParsedFlags {
-  /** The first known flag that was treated as an argument because of its position, or null. */
-  readonly ignoredFlag: string | null;
-}
-
 /**
- * Like {@link parseFlags}, for a command: arguments may also precede the flags, and `--` may appear anywhere.
+ * Like {@link parseFlags}, for a command: flags may follow arguments, and `--` may appear anywhere.
  *
- * As in etcdctl, the command's flags end at the first argument that follows one. Global flags are still
- * accepted after that, except in the first `literalCount` arguments, which may be arbitrary text. If
- * `literalCount` is 0, the command's own flags are accepted there too.
+ * If the argument at position `programAt` names a program, the words after it are that program's arguments.
+ *
+ * @throws {KvctlError} E_USAGE, also if one of those words is a flag of kvctl and does not follow `--`
  */
 export function parseCommandFlags(
   argv: readonly string[],
   level: Level,
-  literalCount: number = 1,
-): ParsedCommandFlags {
+  programAt: number = Infinity,
+): ParsedFlags {
   const terminator = argv.indexOf("--");
   const open = terminator < 0 ? argv : argv.slice(0, terminator);
-  const closed = terminator < 0 ? [] : argv.slice(terminator + 1);
-  // A negative number is an argument, so that `set key -1` works.
-  const first = open.findIndex((token) => /^--?[A-Za-z]/.test(token));
-  const before = first < 0 ? open : open.slice(0, first);
-  const parsed = parseFlags(open.slice(before.length), {
-    ...level,
-    followsArgument: before.length > 0,
-    rejectsGlobals: literalCount === Infinity && before.length > 1,
-  });
-  const words = [...before];
-  const globalArgv = [...parsed.globalArgv];
-  const ownArgv = open.slice(before.length, open.length - parsed.words.length);
-  let ignoredFlag: string | null = null;
-  for (let at = 0; at < parsed.words.length; at++) {
-    const global = words.length < literalCount ? [] : globalFlagAt(parsed.words, at, level);
-    // An ignored flag of the command keeps its value, which must not be read as a global flag.
-    const own = flagAt(parsed.words, at, level.flags);
-    if (global.length > 0) globalArgv.push(...global);
-    else if (literalCount === 0 && own.length > 0) ownArgv.push(...own);
-    else {
-      const word = parsed.words[at] ?? "";
-      if (own.length > 0 || flagAt([word], 0, level.above?.flags ?? []).length > 0) ignoredFlag ??= word;
-      words.push(...(own.length > 0 ? own : [word]));
+  const known = [...level.flags, ...(level.above?.flags ?? [])];
+  const words: string[] = [];
+  const flagArgv: string[] = [];
+  let followsArgument = false;
+  for (let at = 0; at < open.length;) {
+    const token = open[at] ?? "";
+    const flag = flagAt(open, at, known);
+    const belongsToProgram = words.length > programAt;
+    if (belongsToProgram && flag.length > 0) {
+      const advice = "put it before the key, or put -- before the program";
+      throw usageError(`flag '${token.split("=", 1)[0]}' is ambiguous here: ${advice}`, level.path);
     }
-    at += Math.max(global.length, own.length, 1) - 1;
+    // A negative number is an argument, so that `set key -1` works.
+    if (belongsToProgram || !/^--?[A-Za-z]/.test(token)) words.push(token);
+    else {
+      flagArgv.push(token, ...flag.slice(1));
+      followsArgument ||= flag.length === 0 && words.length > 0;
+    }
+    at += Math.max(flag.length, 1);
   }
-  const { flags } = literalCount === 0 ? parseFlags(ownArgv, level) : parsed;
-  return { flags, words: [...words, ...closed], globalArgv, ignoredFlag };
+  const parsed = parseFlags(flagArgv, { ...level, followsArgument });
+  return { ...parsed, words: [...words, ...argv.slice(open.length + 1)] };
 }
 
 /** Returns the global flag at `at` with its value, or nothing. The level's own flags take precedence. */
@@ -181,9 +169,6 @@ function unknownFlag(
   { path, flags, above, followsArgument }: Level,
 ): KvctlError {
   const [shown = ""] = token.split("=", 1);
-  if (above !== undefined && find(above.flags, given) !== null) {
-    return usageError(`flag '${shown}' is ambiguous here: put it before the command, or after --`, path);
-  }
   const guess = nearest(
     given,
     [...flags, ...(above?.flags ?? [])].map(({ name }) => name),
@@ -214,6 +199,11 @@ export class FlagValues {
 
   has(name: string): boolean {
     return this.#values.has(name);
+  }
+
+  /** Returns whether a boolean flag is explicitly false, as in `--name=false`. */
+  isOff(name: string): boolean {
+    return this.#lists.has(name) && !this.has(name);
   }
 
   /** Returns the flag's value, or undefined if it is not set. */

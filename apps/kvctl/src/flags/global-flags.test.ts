@@ -1,61 +1,32 @@
 import { describe, expect, test } from "vitest";
-import { FlagValues } from "./flags.ts";
+import { parseFlags } from "./flags.ts";
 import { GLOBAL_FLAGS, parseGlobals } from "./global-flags.ts";
 
 function parse(
   flags: Record<string, string>,
   environment: Record<string, string> = {},
 ): ReturnType<typeof parseGlobals> {
-  return parseGlobals(new FlagValues(new Map(Object.entries(flags)), new Map(), "kvctl"), environment);
+  const argv = Object.entries(flags).map(([name, value]) => `--${name}=${value}`);
+  return parseGlobals(parseFlags(argv, { path: "kvctl", flags: GLOBAL_FLAGS }).flags, environment);
 }
 
 describe("endpoints", () => {
-  // In order of precedence. Each case sets its own row and all later rows.
-  const ORDER = [
-    { flag: "endpoints", variable: null },
-    { flag: null, variable: "ETCDCTL_ENDPOINTS" },
-    { flag: "endpoint", variable: null },
-    { flag: null, variable: "ETCDCTL_ENDPOINT" },
-    { flag: "peers", variable: null },
-    { flag: null, variable: "ETCDCTL_PEERS" },
-  ];
+  const FLAGS = ["discovery-srv", "endpoints", "endpoint", "peers"];
+  const VARIABLES = ["ETCDCTL_DISCOVERY_SRV", "ETCDCTL_ENDPOINTS", "ETCDCTL_ENDPOINT", "ETCDCTL_PEERS"];
+  const environmentOf = (names: string[]) => Object.fromEntries(names.map((name) => [name, name]));
+  const locationOf = ({ discoverySrv, endpoints }: ReturnType<typeof parse>) => discoverySrv ?? endpoints[0];
 
-  test.each(ORDER.map((row, rank) => ({ rank, name: row.flag ?? row.variable })))(
-    "$name has precedence rank $rank",
-    ({ rank }) => {
-      const flags: Record<string, string> = {};
-      const environment: Record<string, string> = {};
-      for (const [offset, { flag, variable }] of ORDER.entries()) {
-        if (offset < rank) continue;
-        if (flag !== null) flags[flag] = `h${offset}:1`;
-        if (variable !== null) environment[variable] = `h${offset}:1`;
-      }
+  test.each(FLAGS)("--%s beats every variable", (flag) => {
+    expect(locationOf(parse({ [flag]: "h" }, environmentOf(VARIABLES)))).toBe("h");
+  });
 
-      expect(parse(flags, environment).endpoints).toEqual([`h${rank}:1`]);
-    },
-  );
+  test.each(VARIABLES)("%s beats the variables after it", (name) => {
+    expect(locationOf(parse({}, environmentOf(VARIABLES.slice(VARIABLES.indexOf(name)))))).toBe(name);
+  });
 
   test("defaults to both local ports, and ignores spaces and empty settings", () => {
     expect(parse({}, { ETCDCTL_ENDPOINTS: "" }).endpoints).toEqual(["127.0.0.1:2379", "127.0.0.1:4001"]);
     expect(parse({ endpoints: "a:1, b:2" }).endpoints).toEqual(["a:1", "b:2"]);
-  });
-
-  test.each([
-    [{ endpoint: "h:1" }, { ETCDCTL_ENDPOINTS: "g:1" }, "--endpoint", "ETCDCTL_ENDPOINTS"],
-    [{ peers: "h:1" }, { ETCDCTL_ENDPOINT: "g:1", ETCDCTL_PEERS: "f:1" }, "--peers", "ETCDCTL_ENDPOINT"],
-    [{ endpoints: "h:1" }, { ETCDCTL_DISCOVERY_SRV: "g" }, "--endpoints", "ETCDCTL_DISCOVERY_SRV"],
-  ])("reports that %j is overridden by %j", (flags, environment, flag, variable) => {
-    expect(parse(flags, environment).overridden).toEqual({ flag, variable });
-  });
-
-  test.each([
-    [{ endpoints: "h:1" }, { ETCDCTL_ENDPOINTS: "g:1" }],
-    [{ endpoint: "h:1" }, { ETCDCTL_ENDPOINTS: "h:1" }],
-    [{ peers: "h:1" }, { ETCDCTL_ENDPOINTS: "", ETCDCTL_PEERS: "g:1" }],
-    [{ "discovery-srv": "h" }, { ETCDCTL_ENDPOINTS: "g:1" }],
-    [{}, { ETCDCTL_ENDPOINTS: "g:1" }],
-  ])("does not report %j as overridden by %j", (flags, environment) => {
-    expect(parse(flags, environment).overridden).toBeNull();
   });
 
   test("records whether the default endpoints are in use", () => {
@@ -63,6 +34,16 @@ describe("endpoints", () => {
 
     expect(named.map(({ hasDefaultEndpoints }) => hasDefaultEndpoints)).toEqual([true, false, false]);
   });
+});
+
+test.each([
+  [{ endpoints: "" }, "flag --endpoints must not be empty"],
+  [{ "ca-file": "" }, "flag --ca-file must not be empty"],
+  [{ username: "" }, "flag --username must not be empty"],
+  [{ endpoints: "a:1", peers: "b:1" }, "flag --peers contradicts --endpoints"],
+  [{ username: "a:secret", user: "b:secret" }, "flag --user contradicts --username\n"],
+])("rejects %j", (flags, message) => {
+  expect(() => parse(flags)).toThrow(message);
 });
 
 test("applies the defaults", () => {
@@ -119,6 +100,7 @@ test.each([
     { username: "bob", password: null },
   ],
   [{ "password-file": "f" }, { ETCDCTL_PASSWORD_FILE: "g" }, { passwordFile: "f" }],
+  [{ "password-file": "f" }, { ETCDCTL_USERNAME: "ann:p" }, { username: "ann", passwordFile: "f" }],
   [{}, { ETCDCTL_PASSWORD_FILE: "g" }, { passwordFile: "g" }],
 ])("reads credentials from %j and %j", (flags, environment, expected) => {
   expect(parse(flags, environment)).toMatchObject(expected);

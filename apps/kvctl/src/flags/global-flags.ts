@@ -12,7 +12,7 @@ export interface ProxySettings {
 }
 
 /** The settings that etcdctl 3 names differently. Each is null if unset. */
-export interface Identity {
+interface Identity {
   /** Paths of the TLS files. */
   readonly certFile: string | null;
   readonly keyFile: string | null;
@@ -23,8 +23,8 @@ export interface Identity {
 
 export interface GlobalOptions extends Identity {
   readonly endpoints: readonly string[];
-  /** When an endpoint without a scheme means https. */
-  readonly impliesHttps: "always" | "with-password" | "never";
+  /** Whether any TLS setting is present. An endpoint without a scheme then means https. */
+  readonly usesTls: boolean;
   /** The domain whose SRV records replace `endpoints`, or null. */
   readonly discoverySrv: string | null;
   /** Whether to replace the endpoints with the members' advertised URLs before the first request. */
@@ -33,12 +33,8 @@ export interface GlobalOptions extends Identity {
   /** Whether to print a table, for commands that support it. */
   readonly table: boolean;
   readonly debug: boolean;
-  /** The variables of etcdctl 3, or null if none is set. `Call.settings` decides whether they apply. */
-  readonly etcdctl3Variables: Identity | null;
-  /** Whether to repeat a denied request without the user. */
-  readonly isUserOptional: boolean;
-  /** Why no server could show whether the variables of etcdctl 3 apply, or null if that is decided. */
-  readonly outage: Error | null;
+  /** Whether a missing password may be read from a pipe. With ETCDCTL_USER, the pipe belongs to the command. */
+  readonly mayPipePassword: boolean;
   /** The password to use if `username` contains none, or null if unset. */
   readonly password: string | null;
   /** The path of a password file, which takes precedence over `password`, or null if unset. */
@@ -53,9 +49,7 @@ export interface GlobalOptions extends Identity {
   readonly listing: { readonly timeoutMs: number; readonly totalTimeoutMs: number };
   /** Whether the default endpoints are in use because the user specified none. */
   readonly hasDefaultEndpoints: boolean;
-  /** An endpoint flag that is ignored because an environment variable takes precedence, or null. */
-  readonly overridden: { readonly flag: string; readonly variable: string } | null;
-  /** A warning for each certificate, or flag for a TLS file or user, that another setting overrides. */
+  /** A warning for each variable whose certificate another setting overrides. */
   readonly shadowed: readonly string[];
   /** The given flags that select the cluster and the user, without any password. A suggested command repeats them. */
   readonly targetFlags: readonly string[];
@@ -117,11 +111,8 @@ export const GLOBAL_FLAGS: readonly Flag[] = [
 /** Prints the version instead of running a command. Accepted only before the command. */
 export const VERSION_FLAG: Flag = { name: "version", short: "v", kind: "boolean", help: "show the version" };
 
-/**
- * In order of precedence. As in etcdctl, a flag's variable beats later flags: ETCDCTL_ENDPOINTS beats
- * --endpoint.
- */
-const ENDPOINT_FLAGS = ["endpoints", "endpoint", "peers"];
+/** The flags that locate the cluster, in the order of precedence of their variables. */
+const ENDPOINT_FLAGS = ["discovery-srv", "endpoints", "endpoint", "peers"];
 
 /** For each setting, kvctl's flag and that of etcdctl 3. */
 const IDENTITY_FLAGS = {
@@ -130,6 +121,21 @@ const IDENTITY_FLAGS = {
   caFile: ["ca-file", "cacert"],
   username: ["username", "user"],
 } as const;
+
+/** The settings that select the cluster and the user, each with all its flags. */
+const TARGET_SETTINGS: readonly (readonly string[])[] = [
+  ENDPOINT_FLAGS,
+  ...Object.values(IDENTITY_FLAGS),
+  ["password-file"],
+];
+
+/** A flag or variable that is set. */
+interface Setting {
+  /** The flag's name, also for its variable. */
+  readonly flag: string;
+  readonly variable: string | null;
+  readonly value: string;
+}
 
 const DEFAULT_ENDPOINTS = "127.0.0.1:2379,127.0.0.1:4001";
 const TIMEOUT_MS = 1_000;
@@ -141,7 +147,7 @@ const TOTAL_TIMEOUT_MS = 5_000;
 const LISTING_TIMEOUT_MS = 5 * 60_000;
 
 /**
- * Builds the global options from flags and environment variables.
+ * Builds the global options. Each comes from a flag, or else from kvctl's variable, or else from etcdctl's.
  *
  * @throws {KvctlError} E_USAGE for an invalid value
  */
@@ -149,51 +155,50 @@ export function parseGlobals(
   flags: FlagValues,
   environment: Readonly<Record<string, string | undefined>>,
 ): GlobalOptions {
-  const fromFlag = (name: string): string | null => nonEmpty(flags.text(name)) ?? null;
+  for (const names of TARGET_SETTINGS) checkTargetFlags(flags, names);
   const fromVariable = (name: string): string | null => nonEmpty(environment[variableOf(name)]) ?? null;
-  const fromBoth = (name: string): string | null => fromFlag(name) ?? fromVariable(name);
+  const settingsOf = (names: readonly string[]): Setting[] =>
+    [
+      ...names.map((flag) => ({ flag, variable: null, value: flags.text(flag) ?? "" })),
+      ...names.map((flag) => ({ flag, variable: variableOf(flag), value: fromVariable(flag) ?? "" })),
+    ].filter(({ value }) => value !== "");
+  const valueOf = (names: readonly string[]): string | null => settingsOf(names)[0]?.value ?? null;
 
-  const identity = identityOf((own, alias) => fromFlag(own) ?? fromFlag(alias) ?? fromVariable(own));
-  const variables = identityOf((_, alias) => fromVariable(alias));
+  const files = {
+    certFile: valueOf(IDENTITY_FLAGS.certFile),
+    keyFile: valueOf(IDENTITY_FLAGS.keyFile),
+    caFile: valueOf(IDENTITY_FLAGS.caFile),
+  };
   // These make etcdctl 3 use TLS without files. kvctl verifies the server regardless.
   const wantsTls =
     /^[0f]/i.test(fromVariable("insecure-transport") ?? "") ||
     /^[1t]/i.test(fromVariable("insecure-skip-tls-verify") ?? "");
-  const hasTls = hasTlsFiles(identity) || hasTlsFiles(variables) || (wantsTls && variables.username !== null);
-  const hasEtcdctl3Flags = hasTlsFiles(identityOf((_, alias) => fromFlag(alias)));
+  const [user] = settingsOf(IDENTITY_FLAGS.username);
+  // The flag --password-file also beats a password in the user's variable.
+  const dropsPassword = user?.variable !== null && flags.has("password-file");
 
   const output = flags.text("output") ?? "simple";
   const isTable = output === "table";
-  const endpoints = ENDPOINT_FLAGS.map(fromBoth).find((given) => given !== null) ?? null;
-  const discoverySrv = fromBoth("discovery-srv");
+  const [location] = settingsOf(ENDPOINT_FLAGS);
+  const isSrv = location?.flag === "discovery-srv";
   const timeoutMs = flags.durationMs("timeout");
   const totalTimeoutMs = flags.durationMs("total-timeout");
   return {
-    endpoints: parseEndpoints(endpoints ?? DEFAULT_ENDPOINTS),
-    hasDefaultEndpoints: endpoints === null && discoverySrv === null,
-    overridden: overriddenFlag(flags, environment),
-    discoverySrv,
+    endpoints: parseEndpoints(location === undefined || isSrv ? DEFAULT_ENDPOINTS : location.value),
+    hasDefaultEndpoints: location === undefined,
+    discoverySrv: isSrv ? location.value : null,
     sync: !flags.has("no-sync"),
     output: isTable ? "simple" : parseOutputFormat(output),
     table: isTable,
     debug: flags.has("debug"),
-    ...identity,
-    impliesHttps: hasEtcdctl3Flags ? "always" : hasTls ? "with-password" : "never",
-    etcdctl3Variables: hasTlsFiles(variables) || variables.username !== null ? variables : null,
-    isUserOptional: false,
-    outage: null,
-    shadowed: Object.values(IDENTITY_FLAGS).flatMap((names) => {
-      const inFlags = names.map((name) => [`--${name}`, fromFlag(name)] as const);
-      if (names !== IDENTITY_FLAGS.certFile) return conflictsOf(inFlags, false);
-      // A certificate can name the user, so its variables count too.
-      return conflictsOf(
-        [...inFlags, ...names.map((name) => [variableOf(name), fromVariable(name)] as const)],
-        true,
-      );
-    }),
+    ...files,
+    usesTls: wantsTls || Object.values(files).some((path) => path !== null),
+    username: (dropsPassword ? user?.value.split(":", 1)[0] : user?.value) ?? null,
+    mayPipePassword: user?.variable !== "ETCDCTL_USER",
+    shadowed: shadowedCertificates(settingsOf(IDENTITY_FLAGS.certFile)),
     targetFlags: targetFlagsOf(flags),
     password: nonEmpty(environment["ETCDCTL_PASSWORD"]) ?? null,
-    passwordFile: fromBoth("password-file"),
+    passwordFile: valueOf(["password-file"]),
     proxy: proxyOf(environment),
     timeoutMs: timeoutMs ?? TIMEOUT_MS,
     totalTimeoutMs: totalTimeoutMs ?? TOTAL_TIMEOUT_MS,
@@ -204,52 +209,39 @@ export function parseGlobals(
   };
 }
 
-export function hasTlsFiles({ certFile, keyFile, caFile }: Identity): boolean {
-  return (certFile ?? keyFile ?? caFile) !== null;
-}
-
 /** Returns the endpoints, with https where the settings imply it. */
-export function endpointsOf(
-  { endpoints, impliesHttps, username }: GlobalOptions,
-  sendsPassword: boolean = false,
-): readonly string[] {
-  const hasPassword = sendsPassword || username !== null;
-  if (impliesHttps === "never" || (impliesHttps === "with-password" && !hasPassword)) return endpoints;
+export function endpointsOf({ endpoints, usesTls }: GlobalOptions): readonly string[] {
+  if (!usesTls) return endpoints;
   // A malformed scheme stays as it is, so that the client's error names it.
   return endpoints.map((text) => (/:\/|\/\//.test(text) ? text : `https://${text}`));
 }
 
-function identityOf(read: (own: string, alias: string) => string | null): Identity {
-  const of = (name: keyof Identity): string | null => read(IDENTITY_FLAGS[name][0], IDENTITY_FLAGS[name][1]);
-  return { certFile: of("certFile"), keyFile: of("keyFile"), caFile: of("caFile"), username: of("username") };
+/** Rejects an empty value, as from an unset shell variable, and two values for the setting with these flags. */
+function checkTargetFlags(flags: FlagValues, names: readonly string[]): void {
+  const given = names.flatMap((name) => flags.texts(name).map((value) => ({ name, value })));
+  for (const { name, value } of given) {
+    if (value === "") throw usageError(`flag --${name} must not be empty`, "kvctl");
+    const first = given[0]!;
+    if (value === first.value) continue;
+    const problem = name === first.name ? "is repeated with another value" : `contradicts --${first.name}`;
+    throw usageError(`flag --${name} ${problem}`, "kvctl");
+  }
 }
 
-/** Describes the settings whose value differs from the first one. A value other than a path may be a password. */
-function conflictsOf(
-  settings: readonly (readonly [name: string, value: string | null])[],
-  arePaths: boolean,
-): string[] {
-  const [used, ...others] = settings.flatMap(([name, value]) =>
-    value === null ? [] : { name, value: arePaths ? resolve(value) : value },
-  );
+/** Describes the settings that name another certificate than the first, because a certificate can name the user. */
+function shadowedCertificates([used, ...others]: readonly Setting[]): string[] {
+  if (used === undefined) return [];
+  const path = resolve(used.value);
+  const winner = used.variable ?? `--${used.flag}`;
   return others
-    .filter(({ value }) => value !== used!.value)
-    .map(
-      ({ name }) =>
-        `${name} is ignored, because ${used!.name} is set${arePaths ? `; using ${used!.value}` : ""}`,
-    );
+    .filter(({ value }) => resolve(value) !== path)
+    .map(({ variable }) => `${variable} is ignored, because ${winner} is set; using ${path}`);
 }
 
 function targetFlagsOf(flags: FlagValues): string[] {
   const userFlags: readonly string[] = IDENTITY_FLAGS.username;
-  const names = [
-    ...ENDPOINT_FLAGS,
-    "discovery-srv",
-    ...Object.values(IDENTITY_FLAGS).flat(),
-    "password-file",
-  ];
-  const given = names.flatMap((name) => {
-    const value = nonEmpty(flags.text(name));
+  const given = TARGET_SETTINGS.flat().flatMap((name) => {
+    const value = flags.text(name);
     if (value === undefined) return [];
     return `--${name}=${userFlags.includes(name) ? value.split(":", 1)[0] : value}`;
   });
@@ -259,20 +251,6 @@ function targetFlagsOf(flags: FlagValues): string[] {
 
 function variableOf(flag: string): string {
   return `ETCDCTL_${flag.toUpperCase().replaceAll("-", "_")}`;
-}
-
-function overriddenFlag(
-  flags: FlagValues,
-  environment: Readonly<Record<string, string | undefined>>,
-): GlobalOptions["overridden"] {
-  const typed = ENDPOINT_FLAGS.findIndex((name) => nonEmpty(flags.text(name)) !== undefined);
-  const flag = ENDPOINT_FLAGS[typed];
-  if (flag === undefined || nonEmpty(flags.text("discovery-srv")) !== undefined) return null;
-  const variable = ["discovery-srv", ...ENDPOINT_FLAGS.slice(0, typed)]
-    .map(variableOf)
-    .find((name) => nonEmpty(environment[name]) !== undefined);
-  if (variable === undefined || environment[variable] === flags.text(flag)) return null;
-  return { flag: `--${flag}`, variable };
 }
 
 /** Splits an endpoint list. Skips empty items, which are common in lists that scripts build. */

@@ -118,7 +118,7 @@ describe.each([
     await member.run("updatedir", "/app", "--ttl", 600);
 
     expect(await rollBack("/app", good)).toEqual(failed(/now has a TTL/));
-    await member.run("updatedir", "/app");
+    await member.run("updatedir", "/app", "--ttl", 0);
     expect((await rollBack("/app", good)).stderr).toBe("no changes\n");
   });
 

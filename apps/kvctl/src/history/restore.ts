@@ -183,7 +183,9 @@ export async function probe(session: Session, root: string): Promise<Probe> {
   const { client, signal } = session;
   const checkPermanent = (node: Node | null | undefined): void => {
     if (node?.dir === true && expires(node))
-      throw failure(`${onOneLine(root)} now has a TTL; remove it with updatedir, and run the command again`);
+      throw failure(
+        `${onOneLine(root)} now has a TTL; remove it with updatedir --ttl 0, and run the command again`,
+      );
   };
   const { features, level } = await client.features({ signal });
   if (features.includes("list")) {

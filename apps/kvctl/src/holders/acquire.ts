@@ -44,7 +44,7 @@ export class Acquisition implements AsyncDisposable {
     if (waitMs !== undefined) return this.#wait(options, waitMs);
     const client = await waitUnlessSyncing(
       this.#call.globals,
-      (waits) => this.#connect(options.signal, waits),
+      () => this.#connect(options.signal),
       options.signal,
     );
     // If an error persists, the recipe throws it.
@@ -72,7 +72,7 @@ export class Acquisition implements AsyncDisposable {
     const attemptSignal = AbortSignal.any([options.signal, limit(beforeCleanup(hardLimitMs), expired)]);
     const deadline = limit(hardLimitMs, overdue);
     try {
-      const attempt = (): Promise<Lock | null> => this.#try({ ...options, signal: attemptSignal }, true);
+      const attempt = (): Promise<Lock | null> => this.#try({ ...options, signal: attemptSignal });
       const free = await untilAborted(
         retryOutages(attempt, signal, (error) => (this.#problem = error)),
         deadline,
@@ -95,16 +95,13 @@ export class Acquisition implements AsyncDisposable {
     }
   }
 
-  async #connect(signal: AbortSignal, waits = false): Promise<Client> {
-    this.#session ??= await untilAborted(
-      this.#call.connect({ failsOver: true, writes: true, waits }),
-      signal,
-    );
+  async #connect(signal: AbortSignal): Promise<Client> {
+    this.#session ??= await untilAborted(this.#call.connect({ failsOver: true, writes: true }), signal);
     return this.#session.client;
   }
 
-  async #try(options: Options, waits = false): Promise<Lock | null> {
-    const client = await this.#connect(options.signal, waits);
+  async #try(options: Options): Promise<Lock | null> {
+    const client = await this.#connect(options.signal);
     // The warning must neither delay nor fail the acquisition.
     this.#v3Check ??= this.#maybeWarnOfV3Lock(client, options.signal).catch(() => null);
     const held = await tryLock(client, this.#directory, options);

@@ -49,7 +49,7 @@ async function holdLock(call: Call): Promise<ExitCode> {
 
   const { signal } = interrupt;
   const label = `${hostname()}:${process.pid}`;
-  const removeEmptyDirectory = flags.has("remove-empty-dir");
+  const removeEmptyDirectory = !flags.isOff("remove-empty-dir");
   let held: Lock | null = null;
   try {
     held = await acquisition.acquire({ ttl, label, signal, removeEmptyDirectory }, waitMs);

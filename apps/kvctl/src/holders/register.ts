@@ -94,7 +94,7 @@ class Registrar implements AsyncDisposable {
   /** Opens the session if necessary. Returns null if the cluster is unreachable. */
   async connect(): Promise<Session | null> {
     try {
-      return (this.#session ??= await this.#call.connect({ failsOver: true, waits: true }));
+      return (this.#session ??= await this.#call.connect({ failsOver: true }));
     } catch (error) {
       if (!isTemporary(error)) throw error;
       this.#warn(`${failureLine(error)}; retrying`);

@@ -35,15 +35,14 @@ const CONCURRENCY = 10;
 
 /** Opens the connections, runs `work`, and converts gateway errors to KvctlError. */
 export async function withConnections(
-  { settings, flags, printer, credentials }: Call,
+  { globals, flags, printer, credentials }: Call,
   work: (connections: Connections) => Promise<void>,
 ): Promise<void> {
   const dataDir = flags.text("data-dir");
   const walDir = flags.text("wal-dir");
   if (walDir !== undefined && dataDir === undefined) throw argumentError("--wal-dir requires --data-dir");
   const place = dataDir === undefined ? null : await findMember(dataDir, walDir ?? "");
-  const globals = await settings();
-  const source = await settings(flags.text("from")?.split(","));
+  const source = { ...globals, endpoints: flags.text("from")?.split(",") ?? globals.endpoints };
   const timeouts = { timeoutMs: Math.max(globals.timeoutMs, TIMEOUT_MS), totalTimeoutMs: 0 };
   const user = await credentials();
   const options = {
@@ -53,11 +52,10 @@ export async function withConnections(
     product: "etcd",
     sync: false,
   } as const;
-  const login = await credentials(source);
-  await using session = await openSession({ ...options, credentials: login });
+  await using session = await openSession({ ...options, credentials: user });
   // Without a password, a request runs as the certificate's user, who may have more permissions unless the user is root.
-  const mayEscalate = source.certFile !== null && login?.username !== "root";
-  await using guests = await openSession({ ...options, credentials: mayEscalate ? login : undefined });
+  const mayEscalate = source.certFile !== null && user?.username !== "root";
+  await using guests = await openSession({ ...options, credentials: mayEscalate ? user : undefined });
   const here = { ...globals, ...timeouts };
   await using own = flags.has("from")
     ? await openSession({ ...options, globals: here, credentials: undefined })

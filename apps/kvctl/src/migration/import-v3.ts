@@ -20,7 +20,7 @@ interface V3Key {
 
 /** Writes the entries with up to `concurrency` requests in flight. */
 export async function importIntoV3(
-  { words, settings, printer, credentials }: Call,
+  { words, globals, printer, credentials }: Call,
   entries: readonly Entry[],
   concurrency: number,
 ): Promise<ExitCode> {
@@ -33,7 +33,6 @@ export async function importIntoV3(
     const effect = "gateways without --gateway-prefix will not serve them";
     printer.warn(`the keys begin with ${root}, not with /${root}: ${effect}`);
   }
-  const globals = await settings();
   const { endpoints } = dialOptions(globals);
   const gateway = new V3JsonClient(openTransport(globals), { endpoints, timeoutMs: globals.timeoutMs });
   const progress = new Progress(printer);

@@ -17,7 +17,8 @@ afterEach(() => {
   fs.rmSync(dir, { recursive: true });
 });
 
-const init = (line: string) => kvctl(["cluster", "init", "--dir", dir, ...line.split(" ")]);
+const init = (line: string) =>
+  kvctl(["cluster", "init", ...(line.includes("--dir=") ? [] : ["--dir", dir]), ...line.split(" ")]);
 const issue = (line: string) => kvctl(["tls", "issue", "--dir", dir, ...line.split(" ")]);
 const read = (file: string): string => fs.readFileSync(join(dir, file), "utf8");
 const certificate = (file: string) => new X509Certificate(read(file));

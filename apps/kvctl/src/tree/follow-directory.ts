@@ -41,7 +41,7 @@ export async function followDirectory(
     options.onStatus?.(status);
   };
   try {
-    const connecting = retryOutages(() => call.connect({ failsOver: true, waits: true }), signal, onOutage);
+    const connecting = retryOutages(() => call.connect({ failsOver: true }), signal, onOutage);
     await using session = await untilAborted(connecting, signal);
     await using cache = await Cache.open(session.client, directory, { ...options, onStatus });
     await use(cache, AbortSignal.any([signal, cache.stopped]), session.client);

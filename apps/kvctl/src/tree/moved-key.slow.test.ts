@@ -66,7 +66,7 @@ const WRITERS: Record<string, (member: Member, value: string) => Promise<boolean
     (await member.raw("PUT", value, {}, `?lease=${await member.grant()}`)).ok,
   set: (member, value) => member.succeeds("set", KEY, value),
   "set --lease": async (member, value) => member.succeeds("set", "--lease", await member.grant(), KEY, value),
-  update: (member, value) => member.succeeds("update", KEY, value),
+  update: (member, value) => member.succeeds("update", "--ttl", 0, KEY, value),
   apply: (member, value) => member.succeeds("apply", "/config", "--prune", member.file(`db: "${value}"`)),
 };
 
@@ -85,6 +85,18 @@ test.each(Object.entries(WRITERS))(
     expect(member.events()).toEqual(["old", "", "locked", "new"]);
   },
 );
+
+test("update keeps the lease of a locked key only if it is told to", async () => {
+  await using member = await new Member().start();
+  const lease = await member.grant();
+  await member.run("set", "--lease", lease, KEY, "leased");
+  await member.lock();
+
+  expect(await member.succeeds("update", KEY, "lost")).toBe(false);
+  expect(await member.succeeds("update", "--keep-ttl", KEY, "new")).toBe(true);
+
+  expect(await member.client.keys.getMany([`${KEY}/~value`])).toMatchObject([{ value: "new", lease }]);
+});
 
 test("concurrent lockers neither fail nor lose a write", async () => {
   await using member = await new Member().start();

@@ -44,13 +44,16 @@ test.each(["--wait=0", "--wait=1h"])("rejects a directory with an ordinary key, 
   expect(await entryCount("/shared")).toBe(1);
 });
 
-test.each(["--wait=0", "--wait=1h"])("removes the empty directory on request, with %s", async (flag) => {
-  await locked("/order-1", "true", flag).exit();
-  expect((await keys("GET", member.clientUrl, "/order-1")).status).toBe(200);
+test.each(["--wait=0", "--wait=1h"])(
+  "removes the empty directory unless told to keep it, with %s",
+  async (flag) => {
+    await locked("/order-1", "true", flag, "--remove-empty-dir=false").exit();
+    expect((await keys("GET", member.clientUrl, "/order-1")).status).toBe(200);
 
-  expect(await locked("/order-1", "exit 3", flag, "--remove-empty-dir").exit()).toMatchObject({ code: 3 });
-  expect((await keys("GET", member.clientUrl, "/order-1")).status).toBe(404);
-});
+    expect(await locked("/order-1", "exit 3", flag).exit()).toMatchObject({ code: 3 });
+    expect((await keys("GET", member.clientUrl, "/order-1")).status).toBe(404);
+  },
+);
 
 // These tests mostly wait for TTLs.
 describe.concurrent("jobs never overlap", () => {

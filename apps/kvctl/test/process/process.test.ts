@@ -233,6 +233,22 @@ test("exec-watch waits for its child processes after SIGINT", async () => {
   expect({ code, isDone: existsSync(mark) }).toEqual({ code: 0, isDone: true });
 });
 
+test("exec-watch starts a run only after the previous one has exited", async () => {
+  let index = 0;
+  const url = await serve((_request, response) => {
+    const node = { key: "/a", value: String(++index), modifiedIndex: index, createdIndex: index };
+    if (index <= 2) response.end(JSON.stringify({ action: "set", node }));
+  });
+  const script = 'test "$ETCD_WATCH_VALUE" = 2 || sleep 0.3; echo "$ETCD_WATCH_VALUE"';
+  const child = start(...TIMEOUT_FLAGS, url, "exec-watch", "/a", "--", "sh", "-c", script);
+  let output = "";
+  child.stdout?.on("data", (chunk) => (output += String(chunk)));
+
+  await expect.poll(() => output, { timeout: 20_000 }).toHaveLength(4);
+
+  expect(output).toBe("1\n2\n");
+});
+
 test("exec-watch exits after losing its server, even while a child is running", async () => {
   const directory = mkdtempSync(join(tmpdir(), "kvctl-exec-"));
   closers.push(() => rmSync(directory, { recursive: true, force: true })); // also stops the child
