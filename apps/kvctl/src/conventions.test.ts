@@ -106,7 +106,7 @@ describe("against a server", () => {
     ["set /k hello world", 1, "too many arguments: world"],
     ["rm /k /b/k", 1, "too many arguments: /b/k"],
     ["set /k new --ttl 50 --ttl 60", 1, "--ttl is repeated"],
-    ["set /k new --endpoints 127.0.0.1:1", 1, "--endpoints is repeated"],
+    ["set /k new --peers 127.0.0.1:1", 1, "--peers contradicts --endpoints"],
     ["set --ttl 60 /k new --swap-with-value other", 4, "Compare failed"],
     ["set /k new --swap-with-value=", 1, "--swap-with-value must not be empty"],
     ["set /k new --swap-with-index 0", 1, "--swap-with-index must be at least 1"],

@@ -62,23 +62,17 @@ test("does not overwrite an existing backup", async () => {
 });
 
 test.each([
+  ["an argument instead of --backup-dir", (data: string) => ["--data-dir", data, "copy"]],
   [
-    "an argument instead of --backup-dir",
-    (data: string) => ["--data-dir", data, "copy"],
-    "--backup-dir is missing",
+    "an argument between the flags",
+    (data: string) => ["--data-dir", data, "x", "--backup-dir", `${data}-copy`],
   ],
-  [
-    "a flag after an argument",
-    (data: string) => ["--data-dir", data, "x", "--backup-dir", "copy"],
-    "--backup-dir",
-  ],
-  ["arguments without flags", (data: string) => [data, "copy"], "--data-dir is missing"],
-])("rejects %s instead of using the working directory", async (_what, words, problem) => {
+  ["arguments without flags", (data: string) => [data, "copy"]],
+])("rejects %s before it copies", async (_what, words) => {
   const { exitCode, stderr } = await run(words(join(directory, "data")), { isTerminal: false });
 
   expect(exitCode).toBe(1);
-  expect(stderr).toMatch(/^nothing was copied: .*\n$/);
-  expect(stderr).toContain(problem);
+  expect(stderr).toMatch(/^Error: {2}unexpected argument /);
 });
 
 test("points to the data directory when given its parent", async () => {

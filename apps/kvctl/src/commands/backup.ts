@@ -36,6 +36,7 @@ export const backup: Command = {
   style: "members",
   run: async (call) => {
     const { words, flags } = call;
+    if (words.length > 0) throw usageError(`unexpected argument ${words[0]}`, "kvctl backup");
     const directory = flags.text("to");
     const misplaced = (directory === undefined ? DOWNLOAD_FLAGS : COPY_FLAGS).find(({ name, kind }) =>
       kind === "boolean" ? flags.has(name) : flags.text(name) !== undefined,
@@ -50,7 +51,6 @@ export const backup: Command = {
     if (keep !== undefined && keep < 1) throw usageError("--keep must be at least 1", "kvctl backup");
     if (keep !== undefined && directory === "-")
       throw usageError("--keep cannot be combined with --to -", "kvctl backup");
-    if (words.length > 0) throw usageError(`unexpected argument ${words[0]}`, "kvctl backup");
     const { downloadBackup } = await import("../backup/download.ts");
     return downloadBackup(call, { directory, keep, isStale: flags.has("stale") });
   },

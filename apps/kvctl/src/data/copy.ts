@@ -6,14 +6,12 @@ import { redactTokenKey } from "@kv/server/internal/v3";
 import { WalError, backUp, nodeFileSystem, pathsOf } from "@kv/wal";
 import type { Call } from "../cli/command.ts";
 import { KvctlError } from "../errors/kvctl-error.ts";
-import type { FlagValues } from "../flags/flags.ts";
 import { DataError } from "./data-error.ts";
 import { findMember, missingWalReason } from "./locate.ts";
 import { readMember } from "./read-member.ts";
 
 /** Runs `kvctl backup --data-dir`. */
-export async function copyDataDir({ words, flags, printer }: Call): Promise<void> {
-  checkNoStrayArgument(words, flags);
+export async function copyDataDir({ flags, printer }: Call): Promise<void> {
   const dataDir = flags.text("data-dir") ?? "";
   const source = pathsOf(dataDir, { walDir: flags.text("wal-dir") ?? "" });
   const target = pathsOf(flags.text("backup-dir") ?? "", { walDir: flags.text("backup-wal-dir") ?? "" });
@@ -44,17 +42,6 @@ export async function copyDataDir({ words, flags, printer }: Call): Promise<void
         : (missingWalReason(dataDir, source.wal) ?? cause.message);
     throw new KvctlError("E_FILE", reason, { cause });
   }
-}
-
-/**
- * Rejects a stray argument if a directory flag is missing. The flag would default to the working directory,
- * so the backup would end up where the user does not expect it.
- */
-function checkNoStrayArgument([word]: readonly string[], flags: FlagValues): void {
-  const missing = ["data-dir", "backup-dir"].find((name) => flags.text(name) === undefined);
-  if (word === undefined || missing === undefined) return;
-  const message = `nothing was copied: unexpected argument ${word}, and --${missing} is missing`;
-  throw new KvctlError("E_ARGUMENT", message);
 }
 
 /**

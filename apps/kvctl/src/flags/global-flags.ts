@@ -216,15 +216,13 @@ export function endpointsOf({ endpoints, usesTls }: GlobalOptions): readonly str
   return endpoints.map((text) => (/:\/|\/\//.test(text) ? text : `https://${text}`));
 }
 
-/** Rejects an empty value, as from an unset shell variable, and two values for the setting with these flags. */
+/** Rejects an empty value, as from an unset shell variable, and different values for two flags of one setting. */
 function checkTargetFlags(flags: FlagValues, names: readonly string[]): void {
-  const given = names.flatMap((name) => flags.texts(name).map((value) => ({ name, value })));
-  for (const { name, value } of given) {
-    if (value === "") throw usageError(`flag --${name} must not be empty`, "kvctl");
-    const first = given[0]!;
-    if (value === first.value) continue;
-    const problem = name === first.name ? "is repeated with another value" : `contradicts --${first.name}`;
-    throw usageError(`flag --${name} ${problem}`, "kvctl");
+  const given = names.filter((name) => flags.has(name));
+  for (const name of given) {
+    if (flags.text(name) === "") throw usageError(`flag --${name} must not be empty`, "kvctl");
+    if (flags.text(name) !== flags.text(given[0]!))
+      throw usageError(`flag --${name} contradicts --${given[0]}`, "kvctl");
   }
 }
 

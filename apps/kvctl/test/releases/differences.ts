@@ -14,6 +14,7 @@ export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
       reason: "The field `unenforcedBy` is gone, because every member enforces quotas.",
       cases: ["quota/lifecycle"],
     },
+    { reason: "A released lock leaves no directory.", cases: ["lock/released"] },
     {
       reason: "The feature levels 1 and 2 mean 3, which is the default of `cluster upgrade`.",
       cases: [

@@ -2,11 +2,16 @@
 
 import { expect, test } from "vitest";
 import { lock } from "@kv/client";
+import type { Client } from "@kv/client";
 import { TestMember } from "../../../test/support/member.ts";
 import type { KeyChange } from "../past.ts";
 import { RecentChanges } from "./recent-changes.ts";
 
-const REMOVES = { ttl: 60, removeEmptyDirectory: true };
+/** Takes and releases a lock, and waits until its directory is removed. */
+async function useLock(client: Client, name: string): Promise<void> {
+  await (await lock(client, name, { ttl: 60 })).release();
+  await expect.poll(() => client.keys.find(name), { interval: 2, timeout: 4_000 }).toBeNull();
+}
 
 test.each([0, 3] as const)(
   "at level %i, undo passes over the removal of a lock's directory",
@@ -14,7 +19,7 @@ test.each([0, 3] as const)(
     await using member = await new TestMember().start({ featureLevel });
     await member.client.keys.set("/app/color", "green");
     await member.client.keys.set("/app/color", "red");
-    for (const name of ["a", "b"]) await (await lock(member.client, `/app/locks/${name}`, REMOVES)).release();
+    for (const name of ["a", "b"]) await useLock(member.client, `/app/locks/${name}`);
 
     expect((await member.run("undo")).stdout).not.toContain("locks");
     await member.run("undo", "/app", "--yes");
@@ -39,14 +44,14 @@ test("undo reaches the real change if the change log starts in the middle of a r
   const { client } = member;
   await client.keys.set("/app/color", "green");
   await client.keys.set("/app/color", "red");
-  await (await lock(client, "/app/first", { ttl: 60 })).release();
+  await (await lock(client, "/app/first", { ttl: 60, removeEmptyDirectory: false })).release();
   for (let round = 0; round < 9; round++) {
     const txn = client.txn();
     for (let at = 0; at < 128; at++) txn.set(`/filler/${at}`, String(round));
     await txn.commit();
   }
   await client.keys.delete("/app/first", { dir: true });
-  await (await lock(client, "/app/second", REMOVES)).release();
+  await useLock(client, "/app/second");
 
   expect(await member.run("undo", "/app", "--yes")).toMatchObject({ exitCode: 0 });
 
