@@ -46,6 +46,8 @@ let seen: string[] = [];
 /** The user as whom the server ran each of those requests. */
 let actors: string[] = [];
 let isAuthEnabled = true;
+/** The client URL that the member advertises, if it is not the one that was queried. */
+let advertised: string | null = null;
 /** Receives the requests for the default endpoints. */
 let local = "";
 /** How many more connections are refused, as if the server had not started yet. */
@@ -74,7 +76,7 @@ const respond: RequestListener = (request, response) => {
       id: "1",
       name: "m",
       peerURLs: [],
-      clientURLs: [`${socket.encrypted ? "https" : "http"}://${request.headers.host}`],
+      clientURLs: [advertised ?? `${socket.encrypted ? "https" : "http"}://${request.headers.host}`],
     },
   ];
   const node = { key: "/a", value: "1", createdIndex: 1, modifiedIndex: 1 };
@@ -368,6 +370,15 @@ test.each([
   const { exitCode } = await run(plain, environment, ...argv);
 
   expect([exitCode > 0, seen]).toEqual([true, []]);
+});
+
+test("a health check sends no password to an advertised http URL", async () => {
+  advertised = `http://${plain}`;
+  onTestFinished(() => void (advertised = null));
+
+  const { stdout } = await run(secure, V3, "-u", "root:secret", "cluster-health");
+
+  expect([stdout, seen]).toEqual([expect.stringContaining(advertised), []]);
 });
 
 test("an explicit http:// is obeyed", async () => {

@@ -4,6 +4,7 @@
 import { constants } from "node:buffer";
 import { Client, ClientError, EtcdError } from "@kv/client";
 import { parseEndpoint } from "@kv/client/internal";
+import type { Transport } from "@kv/client";
 import { trustSystemCas } from "@kv/shared/system-ca";
 import { usableFromHere } from "./usable-urls.ts";
 import type { Credentials } from "./credentials.ts";
@@ -93,6 +94,8 @@ export async function openSession(options: SessionOptions): Promise<Session> {
     discoverySrv === null
       ? null
       : await (await import("./srv.ts")).discoverEndpoints(discoverySrv, usesTls, signal);
+  const given = discovered ?? endpointsOf(globals);
+  const sender = given.every((url) => /^https:/i.test(url)) ? withoutPlainPasswords(transport) : transport;
   const clientOf = (endpoints: readonly string[]): Client =>
     new Client({
       endpoints,
@@ -104,7 +107,7 @@ export async function openSession(options: SessionOptions): Promise<Session> {
       probeAfterMs: failsOver ? undefined : 0,
       // Allow the largest possible string, so that a million keys can be listed or exported.
       responseLimitBytes: constants.MAX_STRING_LENGTH,
-      transport,
+      transport: sender,
       credentials,
       refreshCredentials: credentials?.reread,
       onRequest: (request) => {
@@ -112,7 +115,7 @@ export async function openSession(options: SessionOptions): Promise<Session> {
         if (globals.debug) printer.request(request);
       },
     });
-  let client = clientOf(discovered ?? endpointsOf(globals));
+  let client = clientOf(given);
   const configured = client.endpoints;
   // The transport would load them within the first request's timeout, which a busy machine can use up.
   if (globals.caFile === null && configured.some((url) => url.startsWith("https:"))) trustSystemCas();
@@ -146,6 +149,21 @@ export async function openSession(options: SessionOptions): Promise<Session> {
     clusterIds: transport.clusterIds,
     isLeaderless: () => isLeaderless(client.endpoints, new HttpTransport(tls, globals.proxy, 0)),
     [Symbol.asyncDispose]: close,
+  };
+}
+
+/**
+ * Returns a transport that omits the password over http. Health checks query each member at its advertised URL, which
+ * is http if a proxy terminates TLS.
+ */
+function withoutPlainPasswords(transport: HttpTransport): Transport {
+  return {
+    reportsSending: transport.reportsSending,
+    close: () => transport.close(),
+    send: (request) => {
+      const { authorization: _, ...headers } = request.headers;
+      return transport.send(request.endpoint.startsWith("https:") ? request : { ...request, headers });
+    },
   };
 }
 
