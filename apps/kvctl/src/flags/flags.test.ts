@@ -80,6 +80,8 @@ describe("parseFlags", () => {
   });
 });
 
+const parseWithProgram = (...argv: string[]) => given(parseCommandFlags(argv, LEVEL, 1));
+
 describe("parseCommandFlags", () => {
   test.each<[string, string[], Record<string, string>, string[]]>([
     ["flags first", ["--ttl", "5", "a", "b"], { ttl: "5" }, ["a", "b"]],
@@ -100,11 +102,11 @@ describe("parseCommandFlags", () => {
     expect(given(parseCommandFlags(argv, LEVEL))).toEqual([flags, words]);
   });
 
-  test("the position of a flag does not matter", () => {
+  test("the position of a flag does not matter", async () => {
     const parts = [["--ttl", "5"], ["-p"], ["--output", "--debug"], ["--debug"], ["a"], ["a"]];
     const orders = fc.shuffledSubarray(parts, { minLength: parts.length });
 
-    fc.assert(
+    await fc.assert(
       fc.property(orders, (order) => {
         const parsed = parseCommandFlags(order.flat(), LEVEL);
         expect(given(parsed)).toEqual([{ ttl: "5", p: "true", output: "--debug" }, ["a", "a"]]);
@@ -118,11 +120,10 @@ describe("parseCommandFlags", () => {
   });
 
   test("leaves the words after a program's name to it, unless they are ambiguous", () => {
-    const parse = (...argv: string[]) => given(parseCommandFlags(argv, LEVEL, 1));
-
-    expect(parse("a", "-p", "sh", "-c", "x")).toEqual([{ p: "true" }, ["a", "sh", "-c", "x"]]);
-    expect(parse("a", "--", "sh", "-p")).toEqual([{}, ["a", "sh", "-p"]]);
-    for (const flag of ["-p", "--debug"]) expect(() => parse("a", "sh", flag)).toThrow("is ambiguous");
+    expect(parseWithProgram("a", "-p", "sh", "-c", "x")).toEqual([{ p: "true" }, ["a", "sh", "-c", "x"]]);
+    expect(parseWithProgram("a", "--", "sh", "-p")).toEqual([{}, ["a", "sh", "-p"]]);
+    for (const flag of ["-p", "--debug"])
+      expect(() => parseWithProgram("a", "sh", flag)).toThrow("is ambiguous");
   });
 
   test.each([[["a", "--ttl"]], [["--ttl", "--", "a"]]])("rejects a flag without its value: %j", (argv) => {

@@ -10,11 +10,12 @@ function parse(
   return parseGlobals(parseFlags(argv, { path: "kvctl", flags: GLOBAL_FLAGS }).flags, environment);
 }
 
+const environmentOf = (names: string[]) => Object.fromEntries(names.map((name) => [name, name]));
+const locationOf = ({ discoverySrv, endpoints }: ReturnType<typeof parse>) => discoverySrv ?? endpoints[0];
+
 describe("endpoints", () => {
   const FLAGS = ["discovery-srv", "endpoints", "endpoint", "peers"];
   const VARIABLES = ["ETCDCTL_DISCOVERY_SRV", "ETCDCTL_ENDPOINTS", "ETCDCTL_ENDPOINT", "ETCDCTL_PEERS"];
-  const environmentOf = (names: string[]) => Object.fromEntries(names.map((name) => [name, name]));
-  const locationOf = ({ discoverySrv, endpoints }: ReturnType<typeof parse>) => discoverySrv ?? endpoints[0];
 
   test.each(FLAGS)("--%s beats every variable", (flag) => {
     expect(locationOf(parse({ [flag]: "h" }, environmentOf(VARIABLES)))).toBe("h");

@@ -33,13 +33,13 @@ interface Reader {
  *
  * @throws {ClientError} E_CONFIG for a TTL with which the server would delete the key immediately
  */
-export function sentTtl(key: string, ttl: SetOptions["ttl"]): number | undefined {
+export function sentTtl(key: string, ttl: number | string | null | undefined): number | undefined {
   if (ttl === undefined || ttl === null) return undefined;
   if (ttl === "keep")
     throw new ClientError("E_CONFIG", 'ttl: "keep" applies only to an update of a file, without a lease', {
       key,
     });
-  const seconds = Number(ttl); // Untyped code may pass text.
+  const seconds = Number(ttl); // Untyped code may pass the seconds as text.
   if (Number.isInteger(seconds) && seconds >= 1 && seconds <= TTL_MAX_SECONDS) return seconds;
   const message = `ttl must be a whole number of seconds from 1 to ${TTL_MAX_SECONDS}, or null for no expiry, got ${ttl}`;
   throw new ClientError("E_CONFIG", message, { key });
