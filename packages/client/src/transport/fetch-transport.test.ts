@@ -52,8 +52,9 @@ test("closes the connection of an oversized response", async () => {
 });
 
 test("fails a watch if CORS hides the index, as etcd's does", async () => {
-  const respond = async () => Object.defineProperty(new Response(""), "type", { value: "cors" });
-  using fetchSpy = vi.spyOn(globalThis, "fetch").mockImplementation(respond);
+  using fetchSpy = vi
+    .spyOn(globalThis, "fetch")
+    .mockImplementation(async () => Object.defineProperty(new Response(""), "type", { value: "cors" }));
   await using client = new Client({ transport: new FetchTransport() });
 
   await expect(client.watch("/a").next()).rejects.toMatchObject({ code: "E_CONFIG" });
