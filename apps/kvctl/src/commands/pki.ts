@@ -24,7 +24,6 @@ export const init: Command = {
       help: "feature level; 1 to 3 mean 4, as for any new cluster (default: 4)",
     },
   ],
-  literalCount: 0,
   run: async (call) => (await import("../pki/directory.ts")).initCluster(call),
 };
 
@@ -38,7 +37,6 @@ const issue: Command = {
     { name: "client", kind: "boolean", help: "the names are clients instead of members" },
     { name: "renew", kind: "boolean", help: "replace the key and certificate, keeping the subject and SANs" },
   ],
-  literalCount: 0,
   run: async (call) => (await import("../pki/directory.ts")).issueCertificates(call),
 };
 

@@ -2,7 +2,6 @@
 // endpoints. Only commands that contact a server load this file.
 
 import { constants } from "node:buffer";
-import { Readable } from "node:stream";
 import { Client, ClientError, EtcdError } from "@kv/client";
 import { parseEndpoint } from "@kv/client/internal";
 import type { Transport } from "@kv/client";
@@ -33,8 +32,6 @@ const LEADER_PROBE_MS = 500;
 
 /** Limits the repeats of one write in a command whose default timeout is minutes. */
 const WRITE_DEADLINE_MS = 30_000;
-
-const UNAUTHORIZED = 401;
 
 /** An open client and the command's deadline. */
 export interface Session extends AsyncDisposable {
@@ -67,10 +64,6 @@ export interface ConnectOptions {
   readonly lists?: boolean;
   /** The command writes, so it needs a member that has a leader. */
   readonly writes?: boolean;
-  /** The command repeats `connect` during an outage, which then fails until a server has decided the settings. */
-  readonly waits?: boolean;
-  /** The command sends a user's new password. */
-  readonly setsPassword?: boolean;
 }
 
 export interface SessionOptions extends ConnectOptions {
@@ -93,24 +86,19 @@ export interface SessionOptions extends ConnectOptions {
  */
 export async function openSession(options: SessionOptions): Promise<Session> {
   const { globals, printer, credentials, sync } = options;
-  const {
-    failsOver = false,
-    limitsDialing = false,
-    lists = false,
-    writes = false,
-    setsPassword = false,
-  } = options;
-  if (options.waits === true && globals.outage !== null)
-    throw globals.sync ? syncError(globals.outage, options) : globals.outage;
+  const { failsOver = false, limitsDialing = false, lists = false, writes = false } = options;
   const tls = readTlsFiles(globals);
   const transport = new HttpTransport(tls, globals.proxy, limitsDialing || lists ? globals.timeoutMs : 0);
   const { timeoutMs, totalTimeoutMs } = lists ? globals.listing : globals;
   const { signal, restart } = deadline(totalTimeoutMs);
   const isTimeoutSet = globals.listing.totalTimeoutMs === globals.totalTimeoutMs;
-  const sender = globals.isUserOptional ? withOptionalUser(transport, printer) : transport;
-  const { discoverySrv } = globals;
+  const { discoverySrv, usesTls } = globals;
   const discovered =
-    discoverySrv === null ? null : await (await import("./srv.ts")).discoverEndpoints(discoverySrv, signal);
+    discoverySrv === null
+      ? null
+      : await (await import("./srv.ts")).discoverEndpoints(discoverySrv, usesTls, signal);
+  const given = discovered ?? endpointsOf(globals);
+  const sender = given.every((url) => /^https:/i.test(url)) ? withoutPlainPasswords(transport) : transport;
   const clientOf = (endpoints: readonly string[]): Client =>
     new Client({
       endpoints,
@@ -131,7 +119,7 @@ export async function openSession(options: SessionOptions): Promise<Session> {
         if (globals.debug) printer.request(request);
       },
     });
-  let client = clientOf(discovered ?? endpointsOf(globals, setsPassword || credentials !== undefined));
+  let client = clientOf(given);
   const configured = client.endpoints;
   // The transport would load them within the first request's timeout, which a busy machine can use up.
   if (globals.caFile === null && configured.some((url) => url.startsWith("https:"))) trustSystemCas();
@@ -168,26 +156,17 @@ export async function openSession(options: SessionOptions): Promise<Session> {
   };
 }
 
-/** Returns a transport that repeats a denied request without its credentials. A denied request has no effect. */
-function withOptionalUser(transport: HttpTransport, printer: Printer): Transport {
-  let hasWarned = false;
+/**
+ * Returns a transport that omits the password over http. Health checks query each member at its advertised URL, which
+ * is http if a proxy terminates TLS.
+ */
+function withoutPlainPasswords(transport: HttpTransport): Transport {
   return {
     reportsSending: transport.reportsSending,
     close: () => transport.close(),
-    send: async (request) => {
-      const response = await transport.send(request);
-      const { authorization, ...headers } = request.headers;
-      if (response.status !== UNAUTHORIZED || authorization === undefined) return response;
-      const denial: Uint8Array[] = [];
-      for await (const chunk of response.body) denial.push(chunk);
-      const second = await transport.send({ ...request, headers });
-      if (second.status === UNAUTHORIZED) {
-        for await (const _ of second.body);
-        return { ...response, body: Readable.from(denial) };
-      }
-      if (!hasWarned) printer.warn("ETCDCTL_USER was denied, so kvctl has repeated the request without it");
-      hasWarned = true;
-      return second;
+    send: (request) => {
+      const { authorization: _, ...headers } = request.headers;
+      return transport.send(request.endpoint.startsWith("https:") ? request : { ...request, headers });
     },
   };
 }
