@@ -32,10 +32,7 @@ export class Dispatcher {
     const { proposals } = this.#stack;
     switch (request.method) {
       case "GET":
-        if (request.quorum) {
-          this.#countRead(request);
-          return proposals.propose({ ...request, method: "QGET" }, NO_CALLER);
-        }
+        if (request.quorum) return this.#quorumRead(request);
         return request.wait ? this.#watch(request) : this.#get(request);
       case "HEAD":
         return this.#get(request);
@@ -58,6 +55,12 @@ export class Dispatcher {
     } catch (error) {
       if (!(error instanceof EtcdError) || error.errorCode !== ErrorCode.KeyNotFound) throw error;
     }
+  }
+
+  async #quorumRead(request: Request): Promise<Result> {
+    if (await tryReadIndex(this.#stack, this.#electionMs)) return this.#get(request);
+    this.#countRead(request);
+    return this.#stack.proposals.propose({ ...request, method: "QGET" }, NO_CALLER);
   }
 
   #doWhenReady(request: Request, context?: RequestContext): Promise<Result> {

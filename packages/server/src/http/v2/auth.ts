@@ -28,6 +28,7 @@ import {
   notFound,
 } from "../encoding/responses.ts";
 import { KeyForm } from "./keys/key-form.ts";
+import { requestsQuorum } from "./keys/parse-key-request.ts";
 import { drainBody } from "../call/drain-body.ts";
 import { confirmRoot, NotRootError, requireRoot } from "../call/require-root.ts";
 import { fromBodyError, withRejection } from "../../errors/rejection.ts";
@@ -99,7 +100,10 @@ export class AuthHandler {
   }
 
   #enable(request: HttpRequest): HttpResponse | Promise<HttpResponse> {
-    if (request.method === "GET") return this.#json(200, `{"enabled":${this.#store.isEnabled}}`);
+    const state = (): HttpResponse => this.#json(200, `{"enabled":${this.#store.isEnabled}}`);
+    if (isQuorumRead(request))
+      return this.#server.readBarrier(request).then(state, (error: unknown) => this.#fail(error));
+    if (request.method === "GET") return state();
     return this.#asRoot(request, ITEM_METHODS, async () => {
       await drainBody(request);
       await confirmRoot(this.#authorizer, this.#server, request);
@@ -113,6 +117,7 @@ export class AuthHandler {
   async #asRoot(request: HttpRequest, methods: readonly string[], handler: Handler): Promise<HttpResponse> {
     if (!methods.includes(request.method)) return methodNotAllowed(methods.join(","));
     try {
+      if (isQuorumRead(request)) await this.#server.readBarrier(request);
       await requireRoot(this.#authorizer, request);
       const response = await handler();
       if (request.method !== "GET" && response.status < 300)
@@ -247,4 +252,9 @@ async function readBody<T>(request: HttpRequest, schema: z.ZodType<T>): Promise<
     throw fromBodyError(error);
   }
   return decodeJson(bytesToText(body).toWellFormed(), schema);
+}
+
+/** etcd ignores `quorum` on these routes. */
+function isQuorumRead({ method, query }: HttpRequest): boolean {
+  return method === "GET" && requestsQuorum(query);
 }
