@@ -8,7 +8,6 @@
 import type { SlotIndex } from "./key-space/slots.ts";
 import { NameIndex } from "./name-index.ts";
 import type { StoreNode } from "./node.ts";
-import { isHiddenName } from "./path.ts";
 
 /** Directories with up to this many children use a linear search. */
 const LINEAR_SEARCH_MAX = 8;
@@ -18,7 +17,7 @@ const LINEAR_SEARCH_MAX = 8;
 const HASH_START = (Math.random() * 2 ** 32) | 0;
 const HASH_FACTOR = Math.trunc(Math.random() * 2 ** 32) | 1;
 
-/** An order of the visible children. It is built in steps, and once it is complete every write keeps it complete. */
+/** An order of the children. It is built in steps, and once it is complete every write keeps it complete. */
 export interface ChildIndex {
   /** The number of positions in the `ChildMap` that the index covers. The map maintains it. */
   covered: number;
@@ -105,12 +104,12 @@ export class ChildMap implements ReadonlyMap<string, StoreNode> {
     const end = Math.min(index.covered + count, this.#nodes.length);
     while (index.covered < end) {
       const node = this.#nodes[index.covered++];
-      if (node && !isHiddenName(node.name)) index.add(node);
+      if (node) index.add(node);
     }
     return end === this.#nodes.length;
   }
 
-  /** Returns the visible children from the name `first` on in byte order, or null if the index is incomplete. */
+  /** Returns the children from the name `first` on in byte order, or null if the index is incomplete. */
   sortedFrom(first: string): Iterable<StoreNode> | null {
     return this.#index?.covered === this.#nodes.length ? this.#index.from(first) : null;
   }

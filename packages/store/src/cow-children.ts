@@ -25,26 +25,28 @@ export interface Children {
   next(): StoreNode | null;
 }
 
-/** Selects the `count` smallest visible names from `first` on, so that a page does not sort a whole directory. */
+/** Selects the `count` smallest names from `first` on, so that a page does not sort a whole directory. */
 export class NameRange {
   readonly first: string;
   readonly count: number;
+  readonly #includesHidden: boolean;
   /** An upper bound of the selected names, once enough names have been seen. */
   #last: string | null = null;
   /** Against ASCII bounds, the fast native comparison matches byte order. */
   #isAscii: boolean;
 
-  constructor(first: string, count: number) {
+  constructor(first: string, count: number, includesHidden = false) {
     this.first = first;
+    this.#includesHidden = includesHidden;
     this.#isAscii = !NON_ASCII.test(first);
     this.count = count;
   }
 
   mayInclude(name: string): boolean {
-    if (this.#isAscii)
-      return (this.#last === null || name <= this.#last) && name >= this.first && !isHiddenName(name);
+    if (!this.#includesHidden && isHiddenName(name)) return false;
+    if (this.#isAscii) return (this.#last === null || name <= this.#last) && name >= this.first;
     if (this.#last !== null && compareText(name, this.#last) > 0) return false;
-    return !isHiddenName(name) && compareText(name, this.first) >= 0;
+    return compareText(name, this.first) >= 0;
   }
 
   /** Returns the text by which a child is sorted. */

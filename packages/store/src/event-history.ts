@@ -150,11 +150,16 @@ export class EventHistory {
    */
   scan(
     path: string,
-    options: { readonly recursive: boolean; readonly since: number; readonly limit: number },
+    options: {
+      readonly recursive: boolean;
+      readonly hidden?: boolean;
+      readonly since: number;
+      readonly limit: number;
+    },
     etcdIndex: number,
     removed: RemovedDirectories,
   ): StoreEvent[] {
-    const { recursive, since, limit } = options;
+    const { recursive, hidden, since, limit } = options;
     if (since < this.#startIndex) {
       const cause = `the requested history has been cleared [${this.#startIndex}/${since}]`;
       throw new EtcdError(ErrorCode.EventIndexCleared, cause, etcdIndex);
@@ -166,7 +171,7 @@ export class EventHistory {
       const slot = (this.#front + offset) % capacity;
       const event = this.#events[slot];
       if (event === null || event === undefined) continue;
-      if (matches(event, path, recursive, removed)) found.push(event);
+      if (matches(event, path, recursive, removed, hidden)) found.push(event);
     }
     return found;
   }
@@ -221,8 +226,9 @@ export function matches(
   path: string,
   recursive: boolean,
   removed: RemovedDirectories,
+  hidden = false,
 ): boolean {
-  return !event.refresh && matchesPath(event, path, recursive, removed);
+  return !event.refresh && matchesPath(event, path, recursive, removed, hidden);
 }
 
 /** Like `matches`, but includes refreshes. */
@@ -231,9 +237,10 @@ export function matchesPath(
   path: string,
   recursive: boolean,
   removed: RemovedDirectories,
+  hidden: boolean,
 ): boolean {
   const key = event.node.key;
   if (key === path) return true;
-  if (isBelow(key, path)) return recursive && !isHiddenBelow(key, path);
+  if (isBelow(key, path)) return recursive && (hidden || !isHiddenBelow(key, path));
   return event.isDirectoryRemoval() && isBelow(path, key) && removed.mayHaveRemoved(event, path);
 }

@@ -69,13 +69,18 @@ export class Journal {
   /** Implements `Store.watch`. */
   watch(rawPath: string, options: WatchOptions): Watcher {
     const path = canonicalPath(rawPath);
-    const { recursive, stream } = options;
+    const { recursive, hidden = false, stream } = options;
     const since = Number(options.since) === 0 ? this.#rules.index + 1 : Number(options.since);
     const limit = stream ? Number.MAX_SAFE_INTEGER : 1;
-    const backlog = this.#history.scan(path, { recursive, since, limit }, this.#rules.index, this.changes);
+    const backlog = this.#history.scan(
+      path,
+      { recursive, hidden, since, limit },
+      this.#rules.index,
+      this.changes,
+    );
     const watcher = new QueuedWatcher(
       path,
-      { recursive, stream, since },
+      { recursive, hidden, stream, since },
       this.#rules.index,
       backlog,
       this.#hub,
@@ -123,11 +128,11 @@ export class Journal {
    */
   #missedBy(watcher: QueuedWatcher, before: Tree, seen: number): readonly StoreEvent[] | EtcdError {
     if (this.#rules.index < seen) return new EtcdError(ErrorCode.WatcherCleared, "", this.#rules.index);
-    const { path, recursive, stream } = watcher;
+    const { path, recursive, hidden, stream } = watcher;
     const since = Math.max(seen + 1, watcher.since);
     const limit = stream ? Number.MAX_SAFE_INTEGER : 1;
     try {
-      return this.#history.scan(path, { recursive, since, limit }, this.#rules.index, this.changes);
+      return this.#history.scan(path, { recursive, hidden, since, limit }, this.#rules.index, this.changes);
     } catch (error) {
       if (!(error instanceof EtcdError)) throw error;
       return isSameFile(before.at(path), this.#rules.tree.at(path)) ? [] : error;

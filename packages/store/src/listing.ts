@@ -51,6 +51,8 @@ export interface ListingOptions {
   readonly path: string;
   readonly recursive: boolean;
   readonly sorted: boolean;
+  /** Includes the descendants whose names start with `_`. Default: false. */
+  readonly hidden?: boolean;
   readonly page?: Page | null;
 }
 
@@ -127,7 +129,7 @@ export class Listing {
   }
 
   *#walk(sink: ListingSink): Generator<void, void, void> {
-    const { recursive, sorted, path, page = null } = this.#options;
+    const { recursive, sorted, hidden = false, path, page = null } = this.#options;
     const after = page?.after ?? path;
     const flatPrefix = page?.flatPrefix;
     const afterNames = isBelow(after, path) ? after.slice(path.length).split("/").filter(Boolean) : [];
@@ -142,7 +144,7 @@ export class Listing {
         sink.enter(name, fields, this.#ttlOf(fields));
         if (recursive || frames.length === 0) {
           const first = name === (frames.at(-1)?.first ?? "") ? (afterNames[frames.length] ?? "") : "";
-          const range = sorted && page !== null ? new NameRange(first, count) : null;
+          const range = sorted && page !== null ? new NameRange(first, count, hidden) : null;
           const children = yield* flatPrefix === undefined
             ? childrenAt(this.#view, entered, sorted, range)
             : childrenAt(this.#view, entered, true, new FlatRange(frames.length === 0 ? flatPrefix : ""));
@@ -157,7 +159,7 @@ export class Listing {
       if (child === null) {
         sink.leave(this.#view.fieldsOf(frame.directory));
         frames.pop();
-      } else if (!isHiddenName(child.name)) {
+      } else if (hidden || !isHiddenName(child.name)) {
         if (child.children === null) {
           const fields = this.#view.fieldsOf(child);
           sink.file(child.name, fields, this.#ttlOf(fields));

@@ -4,6 +4,7 @@ import { sortByText } from "@kv/shared/byte-strings";
 import { asExtern } from "./binary-extern.ts";
 import { createRevisionOf, modRevisionOf, versionOf } from "./key-space/revisions.ts";
 import type { StoreNode } from "./node.ts";
+import type { GetOptions } from "./options.ts";
 import { isHiddenName } from "./path.ts";
 import { NANOS_PER_SECOND, type UnixNanos } from "./timestamp.ts";
 
@@ -69,18 +70,13 @@ export function versionedExternOf(node: StoreNode, key: string, now: Now): NodeE
   return asExtern(node.lease === undefined ? extern : Object.assign(extern, { lease: node.lease }));
 }
 
-/** Copies a node with its visible children, or with all visible descendants if `recursive`. */
-export function expandedExternOf(
-  node: StoreNode,
-  key: string,
-  options: { readonly recursive: boolean; readonly sorted: boolean },
-  now: Now,
-): NodeExtern {
+/** Copies a node with its children, or with all descendants if `recursive`. */
+export function expandedExternOf(node: StoreNode, key: string, options: GetOptions, now: Now): NodeExtern {
   if (node.children === null) return externOf(node, key, now);
   const prefix = key === "/" ? "/" : `${key}/`;
   const nodes: NodeExtern[] = [];
   for (const child of node.children.values()) {
-    if (isHiddenName(child.name)) continue;
+    if (options.hidden !== true && isHiddenName(child.name)) continue;
     const childKey = prefix + child.name;
     nodes.push(
       options.recursive ? expandedExternOf(child, childKey, options, now) : externOf(child, childKey, now),

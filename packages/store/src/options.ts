@@ -20,6 +20,8 @@ export interface GetOptions {
   readonly recursive: boolean;
   /** Sorts children by the bytes of their keys. Otherwise the order is unspecified. */
   readonly sorted: boolean;
+  /** Includes the descendants whose names start with `_`. Default: false. */
+  readonly hidden?: boolean;
 }
 
 /** Options for `set`. */
@@ -78,8 +80,10 @@ export interface OverdueNode {
 
 /** Options for `watch`. */
 export interface WatchOptions {
-  /** Also watches descendants, except hidden ones. */
+  /** Also watches descendants. */
   readonly recursive: boolean;
+  /** Includes the descendants whose names start with `_`. Default: false. */
+  readonly hidden?: boolean;
   /** Keeps the watch open after the first event. */
   readonly stream: boolean;
   /** The first index to report. 0 means the next index. */

@@ -166,10 +166,14 @@ export class Store {
    * Like {@link get}, but returns a large directory as a `Listing` that can be iterated while writes
    * continue. The caller must iterate to its end or close it. A sorted listing may skip nodes outside `page`.
    */
-  read(rawPath: string, { recursive, sorted }: GetOptions, page: Page | null = null): StoreEvent | Listing {
+  read(
+    rawPath: string,
+    { recursive, sorted, hidden = false }: GetOptions,
+    page: Page | null = null,
+  ): StoreEvent | Listing {
     const path = canonicalPath(rawPath);
     const node = this.#findToRead(path);
-    const options = { path, recursive, sorted, page };
+    const options = { path, recursive, sorted, hidden, page };
     return (page?.lazy === true && node.isDirectory) || isLarge(node, recursive)
       ? new Listing(this.rules.tree, node, this.#journal.reachedIndex(), options, this.#now)
       : this.#eventOf(node, path, options);

@@ -137,9 +137,9 @@ export class WatcherHub implements WatcherOwner {
     const set = this.#byPath.get(path);
     if (set === undefined) return;
     const isKey = path.length === event.node.key.length;
-    if (!isKey && isHiddenBelow(event.node.key, path)) return;
+    const isHidden = !isKey && isHiddenBelow(event.node.key, path);
     for (const watcher of set) {
-      if (isKey || watcher.recursive) offer(watcher, event, ready);
+      if (isKey || (watcher.recursive && (watcher.hidden || !isHidden))) offer(watcher, event, ready);
     }
   }
 }

@@ -3,6 +3,7 @@
 import { valueLengthOf } from "./binary-extern.ts";
 import type { EtcdError } from "./errors.ts";
 import type { StoreEvent } from "./event.ts";
+import type { WatchOptions } from "./options.ts";
 
 /**
  * Live events that a watcher may queue before the next event closes it, unless its consumer calls `setDraining`.
@@ -72,6 +73,7 @@ export interface WatcherOwner {
 export class QueuedWatcher implements Watcher {
   readonly path: string;
   readonly recursive: boolean;
+  readonly hidden: boolean;
   readonly stream: boolean;
   /** Events before this index are ignored. */
   readonly since: number;
@@ -96,13 +98,14 @@ export class QueuedWatcher implements Watcher {
 
   constructor(
     path: string,
-    options: { readonly recursive: boolean; readonly stream: boolean; readonly since: number },
+    options: WatchOptions & { readonly since: number },
     startIndex: number,
     backlog: StoreEvent[],
     owner: WatcherOwner,
   ) {
     this.path = path;
     this.recursive = options.recursive;
+    this.hidden = options.hidden === true;
     this.stream = options.stream;
     this.since = options.since;
     this.startIndex = startIndex;

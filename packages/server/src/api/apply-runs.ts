@@ -23,6 +23,14 @@ export function isMarkKey(key: string): boolean {
   return key.endsWith(VERSION_KEY) || key.endsWith(IMPORT_KEY) || key.endsWith(UNDO_KEY);
 }
 
+/** The most marks that one directory has. */
+export const MARKS_PER_DIRECTORY = 3;
+
+/** Reports whether a node is one of kvctl's marks, which no listing or watch of a directory includes. */
+export function isMark({ key, dir }: { readonly key: string; readonly dir: boolean }): boolean {
+  return !dir && isMarkKey(key);
+}
+
 /** Returns the indexes in an import's mark, or null for another node. That of its first write identifies the import. */
 export function importMarkOf(node: { readonly key: string; readonly value: string | null }): number[] | null {
   const value = node.key.endsWith(IMPORT_KEY) ? node.value : null;

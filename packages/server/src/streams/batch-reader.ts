@@ -3,7 +3,7 @@
 
 import { CACHE_SIZES } from "@kv/http/internal/memory";
 import type { ChangeLog, StoreEvent } from "@kv/store";
-import { namesOfPath, UNINDEXED_EVENTS, valueLengthOf } from "@kv/store/internal";
+import { namesAround, namesOfPath, UNINDEXED_EVENTS, valueLengthOf } from "@kv/store/internal";
 import { CHUNK_UNITS } from "./chunks.ts";
 import type { Feed } from "./feed.ts";
 import { eventJson, type Frames } from "./frames.ts";
@@ -103,7 +103,9 @@ export class BatchReader {
       yield* this.#scan(feed, from, lastMatch);
       return;
     }
-    const query = { names: filter.paths.flatMap((path) => namesOfPath(path, filter.recursive)) };
+    const { paths, recursive, hidden = false } = filter;
+    const names = paths.flatMap((path) => (hidden ? namesAround(path) : namesOfPath(path, recursive)));
+    const query = { names };
     for (let next = from; next <= lastMatch;) {
       const range = this.#log.nextRange(query, next, lastMatch);
       this.work += SEARCH_ITEM_WORK * range.work;

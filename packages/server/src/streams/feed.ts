@@ -14,6 +14,8 @@ export interface WatchFilter {
   /** Clean store paths. */
   readonly paths: readonly string[];
   readonly recursive: boolean;
+  /** Includes the hidden descendants, except kvctl's marks. Requires `recursive`. Default: false. */
+  readonly hidden?: boolean;
   /** Narrows the events of the paths. Default: all of them. */
   readonly accepts?: (event: StoreEvent) => boolean;
 }
@@ -81,9 +83,9 @@ export class Feed extends FeedPosition {
   }
 
   matches(event: StoreEvent): boolean {
-    const { paths, recursive, accepts } = this.filter;
+    const { paths, recursive, hidden, accepts } = this.filter;
     if (accepts?.(event) === false) return false;
-    for (const path of paths) if (this.#store.changes.matches(event, path, recursive)) return true;
+    for (const path of paths) if (this.#store.changes.matches(event, path, recursive, hidden)) return true;
     return false;
   }
 
@@ -96,7 +98,8 @@ export class Feed extends FeedPosition {
   };
 
   #watch(path: string): void {
-    const watcher = this.#store.watch(path, { recursive: this.filter.recursive, stream: true, since: 0 });
+    const { recursive, hidden = false } = this.filter;
+    const watcher = this.#store.watch(path, { recursive, hidden, stream: true, since: 0 });
     this.#watchers.add(watcher);
     watcher.onEvent = this.#onEvent;
     watcher.onReady = (): void => {

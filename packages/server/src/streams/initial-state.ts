@@ -2,6 +2,7 @@
 
 import { EtcdError, Listing, type NodeExtern, type StoreEvent } from "@kv/store";
 import { copyExtern, FILE_BYTES, valueLengthOf } from "@kv/store/internal";
+import { isMark } from "../api/apply-runs.ts";
 import { overwrittenFiles } from "../memory/memory-holder.ts";
 import type { WatchFilter } from "./feed.ts";
 import type { LocalState } from "../api/local-state.ts";
@@ -25,17 +26,19 @@ export class InitialState {
   /** The copies and listings, in the order of their paths. */
   readonly #parts: (NodeExtern | Listing)[] = [];
   readonly #listings: Listing[] = [];
+  readonly #paths: readonly string[];
   readonly #recursive: boolean;
   #copiedUnits = 0;
 
-  constructor(store: LocalState["store"], { paths, recursive }: WatchFilter) {
+  constructor(store: LocalState["store"], { paths, recursive, hidden = false }: WatchFilter) {
+    this.#paths = paths;
     this.#recursive = recursive;
     this.#store = store;
     for (const path of paths) {
-      if (recursive && paths.some((other) => covers(other, path))) continue;
+      if (recursive && paths.some((other) => covers(other, path, hidden))) continue;
       try {
         const page = this.#copiedUnits > COPIED_MAX_UNITS ? LAZY : null;
-        this.#add(store.read(path, { recursive, sorted: true }, recursive ? page : NO_CHILDREN));
+        this.#add(store.read(path, { recursive, sorted: true, hidden }, recursive ? page : NO_CHILDREN));
       } catch (error) {
         if (!(error instanceof EtcdError)) throw error; // otherwise the key does not exist
       }
@@ -71,7 +74,7 @@ export class InitialState {
   *nodes(): Generator<NodeExtern | null, void, void> {
     for (const part of this.#parts) {
       for (const node of part instanceof Listing ? walkNodes(part) : [part]) {
-        yield node;
+        if (node === null || !isMark(node) || this.#paths.includes(node.key)) yield node;
         if (!this.#recursive) break;
       }
     }
@@ -96,7 +99,7 @@ export class InitialState {
   }
 }
 
-/** Reports whether a recursive listing of `directory` reaches `path`. It skips hidden keys. */
-function covers(directory: string, path: string): boolean {
-  return path.startsWith(`${directory}/`) && !path.includes("/_", directory.length);
+/** Reports whether a recursive listing of `directory` reaches `path`. */
+function covers(directory: string, path: string, hidden: boolean): boolean {
+  return path.startsWith(`${directory}/`) && (hidden || !path.includes("/_", directory.length));
 }

@@ -19,7 +19,7 @@ interface Entry {
 /** Returns the key of a whole large directory. Other listings are not cached, and get null. */
 export function cacheKey(read: StoreEvent | Listing, options: ListOptions): string | null {
   if (!(read instanceof Listing) || options.after !== null || Number.isFinite(options.limit)) return null;
-  return `${read.index} ${options.recursive} ${options.values} ${options.path}`;
+  return `${read.index} ${options.recursive} ${options.values} ${options.hidden} ${options.self} ${options.path}`;
 }
 
 /** The listings of one version of the store. */

@@ -5,6 +5,7 @@ import type { Listing, StoreEvent } from "@kv/store";
 import { BinaryValue, storedValueOf } from "@kv/store/internal";
 import { nextIteration } from "../scheduling/time-slicing.ts";
 import { nodeParts } from "./chunks.ts";
+import { isMark, MARKS_PER_DIRECTORY } from "../api/apply-runs.ts";
 import type { LocalState } from "../api/local-state.ts";
 import { keyNames, type WalkedNode } from "./key-pieces.ts";
 import { nodeJson } from "./node-json.ts";
@@ -21,14 +22,19 @@ export interface ListOptions {
   /** Infinity for no limit. */
   readonly limit: number;
   readonly values: boolean;
+  /** Includes the hidden descendants, except kvctl's marks. */
+  readonly hidden: boolean;
+  /** Starts with the directory itself. */
+  readonly self: boolean;
 }
 
 /** Reads one node beyond the limit, which shows whether there are more. @throws {EtcdError} 100 or 104. */
 export function readPage(
   store: LocalState["store"],
-  { path, recursive, after, limit }: ListOptions,
+  { path, recursive, hidden, after, limit }: ListOptions,
 ): StoreEvent | Listing {
-  return store.read(path, { recursive, sorted: true }, { after, count: limit + 1 });
+  const count = limit + 1 + (hidden ? MARKS_PER_DIRECTORY : 0);
+  return store.read(path, { recursive, sorted: true, hidden }, { after, count });
 }
 
 /** Yields the body in parts. Null marks the end of a slice of work. */
@@ -41,7 +47,7 @@ export function* listingParts(
   let count = 0;
   for (const node of walkNodes(read)) {
     if (node === null) yield null;
-    if (node === null || (count === 0 && !mayStart(node, options))) continue;
+    if (node === null || isOmitted(node, options) || (count === 0 && !mayStart(node, options))) continue;
     if (++count > options.limit) break;
     yield* nodeParts(options.values ? node : withoutValue(node));
     yield "\n";
@@ -54,7 +60,7 @@ export function copyText(index: number, read: StoreEvent, options: ListOptions):
   let text = firstLine(index);
   let count = 0;
   for (const node of flatten(read.node)) {
-    if (count === 0 && !mayStart(node, options)) continue;
+    if (isOmitted(node, options) || (count === 0 && !mayStart(node, options))) continue;
     if (++count > options.limit) break;
     text += `${nodeJson(options.values ? node : withoutValue(node))}\n`;
   }
@@ -83,9 +89,14 @@ export async function pageText(
 const firstLine = (index: number): string => `{"index":${index}}\n`;
 const lastLine = (more: boolean): string => `{"end":true,"more":${more}}\n`;
 
-/** Reports whether the page may start with this node. The listed directory itself is omitted. */
-function mayStart(node: WalkedNode, { path, after }: ListOptions): boolean {
-  return !(node.dir && node.key === path) && (after === null || isAfter(keyNames(node), after.split("/")));
+function isOmitted(node: WalkedNode, { path, hidden }: ListOptions): boolean {
+  return hidden && isMark(node) && node.key !== path;
+}
+
+/** Reports whether the page may start with this node. */
+function mayStart(node: WalkedNode, { path, after, self }: ListOptions): boolean {
+  if (node.dir && node.key === path && !self) return false;
+  return after === null || isAfter(keyNames(node), after.split("/"));
 }
 
 /** Compares component by component, which is the order of a depth-first walk: `/a/b` comes before `/a-b`. */

@@ -94,6 +94,7 @@ test.each<[string, (member: V3Member) => Promise<unknown>, unknown]>([
     "a page of a listing",
     async ({ store }) => {
       const search = findChange(store, {
+        hidden: false,
         path: "/1/app-a",
         recursive: true,
         since: 17_003,

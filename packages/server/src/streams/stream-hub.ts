@@ -1,5 +1,6 @@
 // Opens the streams of /kv/watch, and gives those that watch the same keys one feed.
 
+import { isMark } from "../api/apply-runs.ts";
 import { BatchReader } from "./batch-reader.ts";
 import { Feed, type WatchFilter } from "./feed.ts";
 import { Frames } from "./frames.ts";
@@ -36,7 +37,7 @@ export class StreamHub {
   /** Opens a stream. The caller must iterate to its end or call `return`. */
   open(filter: WatchFilter, options: StreamOptions): WatchStream {
     const { local, metrics, scheduler } = this.#context;
-    const unique = { paths: [...new Set(filter.paths)].toSorted(), recursive: filter.recursive };
+    const unique = normalize(filter);
     const feed = this.#feeds.get(idOf(unique)) ?? new Feed(local.store, unique);
     const stream = new WatchStream(feed, options, this.#context);
     this.#feeds.set(idOf(unique), feed);
@@ -65,6 +66,12 @@ export class StreamHub {
   }
 }
 
-function idOf({ paths, recursive }: WatchFilter): string {
-  return JSON.stringify([recursive, paths]);
+function normalize({ paths, recursive, hidden }: WatchFilter): WatchFilter {
+  const filter = { paths: [...new Set(paths)].toSorted(), recursive };
+  if (!recursive || hidden !== true) return filter;
+  return { ...filter, hidden, accepts: ({ node }) => !isMark(node) || paths.includes(node.key) };
+}
+
+function idOf({ paths, recursive, hidden }: WatchFilter): string {
+  return JSON.stringify([recursive, hidden, paths]);
 }

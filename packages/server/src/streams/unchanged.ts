@@ -2,6 +2,7 @@
 
 import type { StoreEvent } from "@kv/store";
 import { namesAround } from "@kv/store/internal";
+import { isMark } from "../api/apply-runs.ts";
 import type { LocalState } from "../api/local-state.ts";
 
 /** Events checked per slice, which take about a millisecond. */
@@ -11,6 +12,7 @@ const SLICE_EVENTS = 8_192;
 export interface ListedRange {
   readonly path: string;
   readonly recursive: boolean;
+  readonly hidden: boolean;
   /** The index of the first page. */
   readonly since: number;
   /** The index of this page. */
@@ -46,7 +48,8 @@ function changesListing(store: LocalState["store"], event: StoreEvent, range: Li
   if (key === path) return true;
   if (!key.startsWith(path) || key[path.length] !== "/") return store.changes.matches(event, path, false);
   // Find the deepest listed node on the way to the key.
-  const hidden = key.indexOf("/_", path.length);
+  const markAt = isMark(event.node) ? key.lastIndexOf("/") : -1;
+  const hidden = range.hidden ? markAt : key.indexOf("/_", path.length);
   const unlisted = recursive || hidden === path.length ? hidden : key.indexOf("/", path.length + 1);
   if (unlisted < 0) return true;
   // The key is not listed, but writing it may have created a directory that is.

@@ -71,7 +71,10 @@ test("finds every event that a scan finds, while the log grows and evicts", asyn
         );
       for (const path of ["/1", ...PATHS]) {
         for (const recursive of [true, false])
-          check(namesOfPath(path, recursive), (event) => matchesPath(event, path, recursive, store.changes));
+          check(namesOfPath(path, recursive), (event) =>
+            matchesPath(event, path, recursive, store.changes, false),
+          );
+        check(namesAround(path), (event) => matchesPath(event, path, true, store.changes, true));
         check(namesAround(path), ({ node }) => node.key.startsWith(`${path}/`));
       }
     }

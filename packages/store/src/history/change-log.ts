@@ -174,8 +174,8 @@ export class ChangeLog {
    * Reports whether a watch on the clean `path` receives an event of this log. If a removed directory's content
    * is no longer known, its removal matches every path under it.
    */
-  matches(event: StoreEvent, path: string, recursive: boolean): boolean {
-    return matches(event, path, recursive, this);
+  matches(event: StoreEvent, path: string, recursive: boolean, hidden = false): boolean {
+    return matches(event, path, recursive, this, hidden);
   }
 
   /**

@@ -53,6 +53,18 @@ export function namesAround(path: string): Names[] {
   return [...namesOfPath(path, true), between(`_${path}/`, `_${path}0`)];
 }
 
+/**
+ * Like {@link namesAround}, for tombstones, which have no `_PATH` names. Each number of hidden components has its own
+ * range. For numbers above 9, the ranges cover all paths.
+ */
+export function tombstoneNamesAround(path: string): Names[] {
+  const hidden = [1, 2, 3, 4, 5, 6, 7, 8, 9].flatMap((digit) => [
+    between(`${digit}${path}/`, `${digit}${path}0`),
+    between(`${digit}0`, `${digit}:`),
+  ]);
+  return [...namesOfPath(path, true), ...hidden];
+}
+
 /** Returns the names of a range of flat keys. */
 export function namesOfKeys({ from, to }: Bounds): Names {
   return to === null

@@ -6,10 +6,17 @@ import { modRevisionOf } from "../key-space/revisions.ts";
 import { descendantOf, StoreNode, type NodeView } from "../node.ts";
 import { isBelow, isHiddenName } from "../path.ts";
 import type { Store } from "../store.ts";
-import { namesOfPath, type Names } from "./names.ts";
+import { namesAround, namesOfPath, tombstoneNamesAround, type Names } from "./names.ts";
 import { findQuietSpan, SLICE_ITEMS, type Evidence, type Scope, type Search } from "./quiet-span.ts";
 
 type Source = Pick<Store, "index" | "changes" | "peekNode">;
+
+interface WatchedPaths {
+  readonly paths: readonly string[];
+  readonly recursive: boolean;
+  /** Includes the hidden descendants. Requires `recursive`. Default: false. */
+  readonly hidden?: boolean;
+}
 
 /**
  * Returns a span of revisions in which a watch on these clean paths has no events. If the log may have evicted one of
@@ -17,12 +24,12 @@ type Source = Pick<Store, "index" | "changes" | "peekNode">;
  */
 export function* findQuietPaths(
   store: Source,
-  { paths, recursive }: { readonly paths: readonly string[]; readonly recursive: boolean },
+  { paths, recursive, hidden = false }: WatchedPaths,
   since: number,
 ): Search {
   let [after, through] = [0, store.index];
   for (const path of paths) {
-    const scope = new PathScope(store, path, recursive);
+    const scope = new PathScope(store, path, recursive, hidden);
     const span = yield* findQuietSpan(store, store.changes, { scope, limit: since });
     if (span.after > since) return { after: span.after, through: span.after };
     [after, through] = [Math.max(after, span.after), Math.min(through, span.through)];
@@ -36,9 +43,12 @@ class PathScope implements Scope {
   readonly #store: Source;
   readonly #path: string;
   readonly #recursive: boolean;
+  readonly #hidden: boolean;
 
-  constructor(store: Source, path: string, recursive: boolean) {
-    this.names = this.eventNames = namesOfPath(path, recursive);
+  constructor(store: Source, path: string, recursive: boolean, hidden: boolean) {
+    this.names = hidden ? tombstoneNamesAround(path) : namesOfPath(path, recursive);
+    this.eventNames = hidden ? namesAround(path) : this.names;
+    this.#hidden = hidden;
     this.#store = store;
     this.#path = path;
     this.#recursive = recursive;
@@ -57,7 +67,7 @@ class PathScope implements Scope {
    * index, so only the previous node of its event still has the index of the last write.
    */
   isTouchedBy(event: StoreEvent): boolean {
-    return matchesPath(event, this.#path, this.#recursive, this.#store.changes);
+    return matchesPath(event, this.#path, this.#recursive, this.#store.changes, this.#hidden);
   }
 
   *visitEvent(evidence: Evidence, event: StoreEvent, removed: StoreNode | null): Search<void> {
@@ -79,7 +89,7 @@ class PathScope implements Scope {
     while (open.length > 0) {
       const { done, value: node } = open.at(-1)!.next();
       if (done === true) open.pop();
-      else if (node === top || !isHiddenName(node.name)) {
+      else if (node === top || this.#hidden || !isHiddenName(node.name)) {
         evidence.changedAt(modRevisionOf(node));
         if (node.children !== null && this.#recursive) open.push(node.children.values());
       }

@@ -88,10 +88,10 @@ class Pair {
     return [...new Set(this.revisions)].filter((revision) => revision + 1 < this.small.changes.startIndex);
   }
 
-  eventsOf(path: string, recursive: boolean): number[] {
+  eventsOf(path: string, recursive: boolean, hidden = false): number[] {
     const { changes } = this.full;
     return [...changes.from(1)]
-      .filter((event) => changes.matches(event, path, recursive))
+      .filter((event) => changes.matches(event, path, recursive, hidden))
       .map(({ etcdIndex }) => etcdIndex);
   }
 }
@@ -163,13 +163,13 @@ describe("with random writes and snapshots", { timeout: 300_000 }, () => {
   test.each([1, 2, 3])("a span of paths hides no event at level %i", async (level) => {
     const property = fc.property(
       stepsOf(level === 1 ? treeWrites : anyWrites),
-      fc.boolean(),
-      (steps, recursive) => {
+      fc.constantFrom([false, false], [true, false], [true, true]),
+      (steps, [recursive, hidden]) => {
         const pair = new Pair(level, steps);
         for (const paths of [["/1"], ...PATHS.map((path) => [path]), ["/1/a/b", "/1/d"]]) {
-          const events = paths.flatMap((path) => pair.eventsOf(path, recursive));
+          const events = paths.flatMap((path) => pair.eventsOf(path, recursive, hidden));
           const { after, through } = finish(
-            findQuietPaths(pair.small, { paths, recursive }, pair.small.index),
+            findQuietPaths(pair.small, { paths, recursive, hidden }, pair.small.index),
           );
           expect(
             events.filter((index) => index > after && index <= through),

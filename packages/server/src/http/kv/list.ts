@@ -5,6 +5,7 @@ import { clientIdentity } from "@kv/http/internal/runtime";
 import type { HttpResponse } from "@kv/rafthttp/http";
 import { EtcdError, Listing } from "@kv/store";
 import { z } from "zod";
+import { isPermitted, type Identity } from "../../auth/access/identity.ts";
 import { KvError, KvErrorCode } from "../../errors/kv-error.ts";
 import { runSliced } from "../../scheduling/time-slicing.ts";
 import { chunksOf } from "../../streams/chunks.ts";
@@ -17,7 +18,15 @@ import type { LocalReads } from "../../streams/read-body.ts";
 import { findChange } from "../../streams/unchanged.ts";
 import { streamHeaders, type RouteCall } from "../routing/route-call.ts";
 import { base64, cleanKey, storePath } from "../routing/coding.ts";
-import { enabledFlag, integer, invalidField, recursiveFlag, staleFlag } from "../routing/params.ts";
+import {
+  enabledFlag,
+  flag,
+  hiddenFlag,
+  integer,
+  invalidField,
+  recursiveFlag,
+  staleFlag,
+} from "../routing/params.ts";
 import { route, type RouteDeps, type Route } from "../routing/route.ts";
 
 /** A page with a higher limit is always streamed. */
@@ -27,6 +36,8 @@ const JSON_LINES = streamHeaders("application/x-ndjson");
 
 const listQuery = z.strictObject({
   recursive: recursiveFlag,
+  hidden: hiddenFlag,
+  self: flag.describe("Start with the directory itself."),
   stale: staleFlag,
   values: enabledFlag.describe("Include the values. Default: true."),
   limit: integer
@@ -74,18 +85,17 @@ async function list(
   query: z.infer<typeof listQuery>,
   { local, slots, cache }: ListDeps,
 ): Promise<HttpResponse> {
-  const { recursive, stale, values, limit, unchangedSince: since } = query;
+  const { recursive, self, stale, values, limit, unchangedSince: since } = query;
   const key = cleanKey(call.param || "/");
-  const options = {
-    path: storePath(key),
-    recursive,
-    after: afterOf(query.after, query.afterBase64),
-    limit,
-    values,
-  };
+  const path = storePath(key);
+  const after = afterOf(query.after, query.afterBase64);
   const { store } = local;
   const mayBeStale = stale && (since ?? 0) <= store.index;
-  await call.prepareRead(mayBeStale, (caller) => caller.require({ key, isWrite: false, recursive }));
+  const { identity } = await call.prepareRead(mayBeStale, (caller) =>
+    caller.require({ key, isWrite: false, recursive }),
+  );
+  const hidden = query.hidden && mayReadContents(identity, key);
+  const options = { path, recursive, hidden, self, after, limit, values };
   checkReadable(local);
   let body: HttpResponse["body"] = null;
   try {
@@ -121,13 +131,18 @@ async function list(
   }
 }
 
+/** A permission for only the directory's own key shows its visible children, as in v2, but no hidden ones. */
+function mayReadContents(identity: Identity, key: string): boolean {
+  return isPermitted(identity, { key: key.endsWith("/") ? key : `${key}/`, isWrite: false, recursive: true });
+}
+
 async function requireUnchanged(
   { store }: LocalState,
-  { path, recursive }: ListOptions,
+  { path, recursive, hidden }: ListOptions,
   since: number,
   through: number,
 ): Promise<void> {
-  const change = await runSliced(findChange(store, { path, recursive, since, through }));
+  const change = await runSliced(findChange(store, { path, recursive, hidden, since, through }));
   if (change !== null) throw new KvError(KvErrorCode.DirectoryChanged, change, through);
 }
 

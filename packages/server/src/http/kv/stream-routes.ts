@@ -14,7 +14,7 @@ import { streamHeaders, type RouteCall } from "../routing/route-call.ts";
 import type { Caller } from "../call/caller.ts";
 import { base64, cleanKey, storePath } from "../routing/coding.ts";
 import { listRoute } from "./list.ts";
-import { flag, integer, invalidField, recursiveFlag, repeated } from "../routing/params.ts";
+import { flag, hiddenFlag, integer, invalidField, recursiveFlag, repeated } from "../routing/params.ts";
 import { route, type RouteDeps, type Route } from "../routing/route.ts";
 
 const WATCH_KEYS_MAX = 64;
@@ -25,6 +25,7 @@ const watchQuery = z.strictObject({
   key: repeated(z.string()).describe(`Up to ${WATCH_KEYS_MAX} keys, which need not exist.`),
   keyBase64: repeated(base64),
   recursive: recursiveFlag,
+  hidden: hiddenFlag,
   initial: flag.describe("Send the whole state at the start and instead of each gap."),
   from: integer.default(0).describe("The first index to send. Default: the next one."),
 });
@@ -63,7 +64,7 @@ function watch(
   hub: StreamHub,
   server: Server,
 ): HttpResponse {
-  const { key, keyBase64, recursive, initial, from } = query;
+  const { key, keyBase64, recursive, hidden, initial, from } = query;
   const count = key.length + keyBase64.length;
   if (count === 0) throw invalidField("expected at least one key");
   if (count > WATCH_KEYS_MAX)
@@ -73,7 +74,7 @@ function watch(
   const authorize = (): Promise<CloseReason | null> => call.authenticate().then(() => null, reasonOf);
   const lastEventId = call.request.header("last-event-id") ?? "";
   const body = hub.open(
-    { paths: keys.map(storePath), recursive },
+    { paths: keys.map(storePath), recursive, hidden },
     {
       from,
       lastEventId,

@@ -103,7 +103,6 @@ export function quotaRoutes(): Route<UsageService>[] {
 async function showDirectory(call: RouteCall, usage: UsageService, stale: boolean) {
   const key = cleanKey(call.param || "/");
   const { identity } = await call.prepareRead(stale, (caller) => caller.require(subtreeRead(key)));
-  // No listing reveals the name of a hidden key, so applications may rely on it being secret.
   return call.json(await usage.directory(key, { listsHidden: identity.isRoot }));
 }
 

@@ -46,8 +46,11 @@ export const staleFlag: z.ZodType<boolean> = flag.describe(
 );
 
 /** The `recursive` parameter. */
-export const recursiveFlag: z.ZodType<boolean> = flag.describe(
-  "Include all descendants, except hidden ones.",
+export const recursiveFlag: z.ZodType<boolean> = flag.describe("Include all descendants.");
+
+/** The `hidden` parameter. */
+export const hiddenFlag: z.ZodType<boolean> = flag.describe(
+  "Include the descendants whose names start with an underscore.",
 );
 
 /** A query parameter that is a non-negative safe integer. */
