@@ -45,7 +45,7 @@ test("every write attaches its lease and keeps its conditions", async () => {
 });
 
 test.for([
-  [undefined, undefined, [true, false, false]],
+  [undefined, undefined, [false, false, false]],
   ["linearizable", undefined, [false, false, false]],
   ["linearizable", true, [true, true, true]],
   ["stale", undefined, [true, true, true]],

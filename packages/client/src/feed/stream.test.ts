@@ -123,9 +123,10 @@ describe("Client.watch on streams", () => {
     await server.advance(2_000);
     await client.keys.delete("/w", { recursive: true });
 
-    const streamed = await take(client.watch("/w/a", { recursive: true, from }), 7);
+    const options = { recursive: true, preserveBytes: false, from };
+    const streamed = await take(client.watch("/w/a", options), 7);
     expect(paths.filter((path) => /watch|wait/.test(path))).toEqual([expect.stringMatching(/^\/kv\/watch/)]);
-    expect(streamed).toEqual(await take(client.watch("/w/a", { recursive: true, from, stream: false }), 7));
+    expect(streamed).toEqual(await take(client.watch("/w/a", { ...options, stream: false }), 7));
   });
 
   it("switches a pending long poll to a stream, from the index at which the poll began", async () => {

@@ -14,9 +14,9 @@ async function requestsOf(call: (client: Client) => Promise<unknown>): Promise<S
 
 describe("requests", () => {
   test.each<[string, (client: Client) => Promise<unknown>, string, string]>([
-    ["get", (c) => c.keys.get("/a"), "GET /v2/keys/a", ""],
-    ["get the root", (c) => c.keys.get("/"), "GET /v2/keys/", ""],
-    ["get the root by no name", (c) => c.keys.get(""), "GET /v2/keys/", ""],
+    ["get", (c) => c.keys.get("/a"), "GET /v2/keys/a?quorum=true", ""],
+    ["get the root", (c) => c.keys.get("/"), "GET /v2/keys/?quorum=true", ""],
+    ["get the root by no name", (c) => c.keys.get(""), "GET /v2/keys/?quorum=true", ""],
     [
       "get with options, also false ones",
       (c) => c.keys.get("a b", { recursive: true, sorted: true, quorum: false }),
@@ -206,13 +206,13 @@ test("confines requests to the prefix and strips it from responses", async () =>
   await using server = await ScriptedServer.start(root, above);
   await using client = new Client({ endpoints: [server.url], prefix: "services//web/" });
 
-  const { node } = await client.keys.get("/../..", { recursive: true });
+  const { node } = await client.keys.get("/", { recursive: true });
   const { value: event } = await client.watch("/a").next();
 
   expect(node).toMatchObject({ key: "", nodes: [{ key: "/a", value: "1" }] });
   expect(event).toMatchObject({ type: "event", action: "delete", node: { key: "" } });
   expect(server.lines).toEqual([
-    "GET /v2/keys/services/web/?recursive=true",
+    "GET /v2/keys/services/web/?quorum=true&recursive=true",
     "GET /v2/keys/services/web/a?wait=true",
   ]);
 });

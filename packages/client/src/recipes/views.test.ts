@@ -27,8 +27,21 @@ function stream(event: string, data: object): Step {
   return (response) => void response.write(`event: ${event}\ndata: ${JSON.stringify(data)}\n\n`);
 }
 
+function lines(...keys: string[]): Step {
+  const nodes = keys.map((key) => ({ key, value: "1", modifiedIndex: 7 }));
+  const body = [{ index: 7 }, ...nodes, { end: true, more: false }];
+  return text(body.map((line) => `${JSON.stringify(line)}\n`).join(""));
+}
+
 const LEVEL_3 = json({ level: 3, features: ["watch"] });
 const BAD_GATEWAY = text("Bad Gateway", 502);
+
+/** Starts a server whose views read their states through the v2 API. */
+async function startWithoutListings(...steps: readonly Step[]): Promise<ScriptedServer> {
+  const server = await ScriptedServer.start(...steps);
+  server.routes.set("/kv/list", text("Forbidden", 403));
+  return server;
+}
 
 test("views show only the net effect of a transaction that replaces a directory", async () => {
   await using server = await startTestServer();
@@ -76,7 +89,7 @@ test("a live key reports a directory instead of using its default", async () => 
 
 test("a cache reports outages, also at start, and never polls during them", async () => {
   const outage = [stream("closed", { reason: "no-leader" }), BAD_GATEWAY];
-  await using server = await ScriptedServer.start(
+  await using server = await startWithoutListings(
     cut,
     pair(7),
     LEVEL_3,
@@ -98,7 +111,7 @@ test("a cache reports outages, also at start, and never polls during them", asyn
 
 test("a cache does not poll during an outage if its stream has delivered only a comment", async () => {
   const outage = [BAD_GATEWAY, stream("progress", { index: 20 })];
-  await using server = await ScriptedServer.start(pair(7), LEVEL_3, text(": waiting\n\n", 200), ...outage);
+  await using server = await startWithoutListings(pair(7), LEVEL_3, text(": waiting\n\n", 200), ...outage);
   await using client = new Client({ endpoints: [server.url], rounds: 1, clock: instantClock(900) });
   await using cache = await Cache.open(client, "/d");
 
@@ -112,7 +125,7 @@ test.for<[string, Step[]]>([
   ["a proxy denies feature detection", [text("Forbidden", 403)]],
   ["feature detection fails", [BAD_GATEWAY]],
 ])("a cache reads again instead of applying a polled event if %s", async ([, steps]) => {
-  await using server = await ScriptedServer.start(
+  await using server = await startWithoutListings(
     pair(7),
     ...steps,
     json(setEvent("/d/a", "9", 8)),
@@ -141,7 +154,7 @@ test.for<[string, Step[], string[]]>([
     return () => void timers.delete(callback);
   };
   const silentPoll: Step = () => new Set(timers).forEach((fire) => fire());
-  await using server: ScriptedServer = await ScriptedServer.start(
+  await using server: ScriptedServer = await startWithoutListings(
     pair(7),
     text("Forbidden", 403),
     silentPoll,
@@ -162,20 +175,25 @@ test("a cache preserves bytes in its first read and in events", async () => {
   await using server = await startTestServer();
   const { client } = server;
   await client.txn().set("/d/\udcfe/a", "\udcff").set("/d/text", "\ufffd").set("/d/_hidden", "1").commit();
-  await using cache = await Cache.open(client, "/d", { preserveBytes: true });
+  await using cache = await Cache.open(client, "/d");
 
   await cache.atLeast((await client.keys.set("/d/b", Uint8Array.of(0x80))).etcdIndex);
 
   const values = Object.fromEntries([...cache.files].map(([key, { value }]) => [key, value]));
-  expect(values).toEqual({ "/d/\udcfe/a": "\udcff", "/d/text": "\ufffd", "/d/b": "\udc80" });
-  const { value: state } = await client.follow("/d/b", { preserveBytes: true }).next();
+  expect(values).toEqual({
+    "/d/\udcfe/a": "\udcff",
+    "/d/text": "\ufffd",
+    "/d/_hidden": "1",
+    "/d/b": "\udc80",
+  });
+  const { value: state } = await client.follow("/d/b").next();
   expect(state.node).toMatchObject({ dir: false, value: "\udc80" });
 });
 
 test("a cache can start stale, and catches up when a quorum responds", async () => {
   const quorum = Promise.withResolvers<void>();
   const delayed: Step = (...args) => void quorum.promise.then(() => pair(9)(...args));
-  await using server = await ScriptedServer.start(BAD_GATEWAY, pair(7), delayed, LEVEL_3, () => undefined);
+  await using server = await startWithoutListings(BAD_GATEWAY, pair(7), LEVEL_3, delayed, () => undefined);
   await using client = new Client({ endpoints: [server.url], rounds: 1, clock: instantClock(900) });
   await using cache = await Cache.open(client, "/d", { allowStaleStart: true, onStatus: vi.fn() });
   expect([cache.get("/d/a"), cache.stale, cache.connected]).toEqual(["7", true, false]);
@@ -184,5 +202,46 @@ test("a cache can start stale, and catches up when a quorum responds", async () 
   await cache.atLeast(9);
 
   expect([cache.get("/d/a"), cache.stale, cache.connected]).toEqual(["9", false, true]);
-  expect(server.lines.slice(0, 3).map((line) => line.includes("quorum"))).toEqual([true, false, true]);
+  expect(
+    server.lines.filter((line) => line.includes("/v2/keys")).map((line) => line.includes("quorum")),
+  ).toEqual([true, false, true]);
+});
+
+test("a cache starts if a proxy has no backend for /kv/", async () => {
+  await using server = await ScriptedServer.start(pair(7), pair(8), () => undefined);
+  server.routes.set("/kv/", BAD_GATEWAY);
+  await using client = new Client({ endpoints: [server.url], rounds: 1 });
+
+  await using cache = await Cache.open(client, "/d");
+
+  expect(cache.get("/d/a")).toBe("8");
+});
+
+test("a cache reads again when it moves from a 1.5 member to one that lists hidden keys", async () => {
+  const unknown = json(
+    { errorCode: 209, message: "Invalid field", cause: "unknown parameter hidden", index: 0 },
+    400,
+  );
+  const old = [
+    pair(7),
+    LEVEL_3,
+    unknown,
+    lines("/d/a"),
+    unknown,
+    text('event: progress\ndata: {"index":7}\n\n'),
+  ];
+  const current = [
+    stream("progress", { index: 7 }),
+    lines("/d/_b", "/d/a"),
+    pair(7),
+    stream("progress", { index: 8 }),
+  ];
+  await using server = await ScriptedServer.start(...old, ...current);
+  await using client = new Client({ endpoints: [server.url], rounds: 1, clock: instantClock(900) });
+  await using cache = await Cache.open(client, "/d");
+  expect([...cache.files.keys()]).toEqual(["/d/a"]);
+
+  await cache.atLeast(8);
+
+  expect([...cache.files.keys()]).toEqual(["/d/a", "/d/_b"]);
 });

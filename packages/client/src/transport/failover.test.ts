@@ -198,7 +198,7 @@ describe("with a leaderless member", () => {
     await using client = await members.warmClient();
     members.setState(A, "leaderless");
 
-    const read = await members.time.run(client.keys.get("/a"));
+    const read = await members.time.run(client.keys.get("/a", { stale: true }));
     const lost = await members.time.run(members.load(client, 5_000));
 
     expect(read.node.value).toBe(A);

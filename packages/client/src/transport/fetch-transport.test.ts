@@ -23,7 +23,7 @@ test("fails a read over, but not a write whose connection broke", async () => {
     outcomeUnknown: true,
   });
   expect(await reader.keys.get("/a")).toMatchObject({ node: { value: "é" }, etcdIndex: 7 });
-  expect(healthy.lines).toEqual(["GET /v2/keys/a"]);
+  expect(healthy.lines).toEqual(["GET /v2/keys/a?quorum=true"]);
 });
 
 test("does not follow a redirect", async () => {

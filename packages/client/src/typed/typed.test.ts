@@ -127,7 +127,7 @@ describe.each<[string, StandardSchema<unknown, Address>]>([
     const directory = new TypedDirectory(server.client, "/d", schema);
     const { options, next } = listeners();
     expect(await directory.list()).toEqual({ nodes: [], errors: [] });
-    await directory.at("../z").set({ port: 1 });
+    await directory.at("z").set({ port: 1 });
     await directory.at("sub/a").set({ port: 2 });
     await server.client.keys.set("/d/bad", "");
 
@@ -213,5 +213,5 @@ test("rejects a schema that is not a Standard Schema, an unknown format and an e
 
   expect(() => new TypedKey(client, "/a", {} as never)).toThrow("must be a Standard Schema");
   expect(() => new TypedKey(client, "/a", ZOD, { format: "yaml" as never })).toThrow("format must be");
-  expect(() => new TypedDirectory(client, "/a", ZOD).at("..")).toThrow("does not name a file");
+  expect(() => new TypedDirectory(client, "/a", ZOD).at("/")).toThrow("does not name a file");
 });

@@ -30,17 +30,27 @@ const UNRESERVED = asciiSet("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxy
 const PATH_SAFE = asciiSet("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_.~/$&+,:;=@");
 
 /**
- * Normalizes a key as the server does: one slash before each component, and no `.` or `..`. The root is "".
+ * Normalizes a key to one slash before each component. The root is "".
+ *
+ * @throws {ClientError} E_CONFIG for the components `.` and `..`, which the server would resolve to another key
  */
 export function cleanKey(key: string): string {
   if (CLEAN_KEY.test(key)) return key;
-  const components: string[] = [];
-  for (const component of key.split("/")) {
-    if (component === "" || component === ".") continue;
-    if (component === "..") components.pop();
-    else components.push(component);
-  }
+  const components = key.split("/").filter((component) => component !== "");
+  if (components.includes(".") || components.includes(".."))
+    throw new ClientError("E_CONFIG", `the key ${JSON.stringify(key)} must not contain . or ..`, { key });
   return components.map((component) => `/${component}`).join("");
+}
+
+/**
+ * Rejects an empty name in the key of a recursive delete. With an empty ID, `"/tenants/" + id` names all tenants.
+ *
+ * @throws {ClientError} E_CONFIG
+ */
+export function checkSubtreeKey(key: string, allowTrailingSlash = false): void {
+  if (key !== "" && !key.includes("//") && (allowTrailingSlash || !key.endsWith("/"))) return;
+  const message = `a recursive delete rejects ${JSON.stringify(key)}, because a name in it is empty`;
+  throw new ClientError("E_CONFIG", message, { key });
 }
 
 /**

@@ -23,6 +23,8 @@ export type Step = (response: ServerResponse, request: SeenRequest) => void;
 export class ScriptedServer implements AsyncDisposable {
   readonly url: string;
   readonly seen: SeenRequest[] = [];
+  /** The steps for requests outside the script, by the start of their URL. Such requests are not in `seen`. */
+  readonly routes: Map<string, Step> = new Map();
   readonly #server: ReturnType<typeof createServer>;
 
   private constructor(server: ReturnType<typeof createServer>) {
@@ -39,6 +41,8 @@ export class ScriptedServer implements AsyncDisposable {
     const scripted = new ScriptedServer(server);
     server.on("request", (request, response) => {
       void readRequest(request).then((seen) => {
+        const route = [...scripted.routes].find(([prefix]) => seen.url.startsWith(prefix));
+        if (route !== undefined) return route[1](response, seen);
         const step = steps[Math.min(scripted.seen.length, steps.length - 1)];
         scripted.seen.push(seen);
         step?.(response, seen);

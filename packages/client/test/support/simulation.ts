@@ -159,7 +159,8 @@ export class SimulatedServer {
         .map((file) => file.slice(key.length + 1).split("/", 1)[0] ?? ""),
     );
     if (names.size === 0) return null;
-    const nodes = [...names].map((name) => {
+    const listed = [...names].filter((name) => !name.startsWith("_"));
+    const nodes = listed.map((name) => {
       const file = this.files.get(`${key}/${name}`);
       const directory = this.#directory(`${key}/${name}`);
       return file === undefined && directory !== null ? directory : wireNode(`${key}/${name}`, file);

@@ -274,7 +274,7 @@ test("aborts a connecting request immediately, and fails over an unsent write", 
   // The aborted request must not be sent once the host recovers.
   alone.keys.get("/b").catch(() => null);
   gone.thaw();
-  expect(await gone.received()).toMatch(/^GET \/v2\/keys\/b /);
+  expect(await gone.received()).toMatch(/^GET \/v2\/keys\/b\?quorum=true /);
 });
 
 test("opens connections to an unresponsive https server concurrently", async () => {
@@ -309,7 +309,7 @@ test("does not treat a connection closed after HEAD as a shutdown", async () => 
   await client.stats.raft();
   await client.keys.get("/a");
 
-  expect(first.lines).toEqual(["GET /v2/keys/a", "HEAD /v2/keys/", "GET /v2/keys/a"]);
+  expect(first.lines).toEqual(["GET /v2/keys/a?quorum=true", "HEAD /v2/keys/", "GET /v2/keys/a?quorum=true"]);
   expect(second.lines).toEqual([]);
 });
 

@@ -1,7 +1,7 @@
-// Detects whether the current endpoint offers watch streams.
+// Detects whether the current endpoint offers watch streams, and with them listings.
 
 import { monotonicMs } from "../runtime/clock.ts";
-import { readFeatures } from "../kv/features.ts";
+import { readFeatures } from "./features.ts";
 import type { Requester } from "../transport/requester.ts";
 import { isRetryable } from "../retry.ts";
 
