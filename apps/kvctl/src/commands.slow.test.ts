@@ -212,9 +212,9 @@ describe("watch", () => {
   });
 
   test("fails like etcdctl if the index was cleared", async () => {
-    await clearHistory();
+    await clearStreamHistory();
 
-    const { exitCode, stdout, stderr } = await run(["watch", "--after-index", "1", "/a"]);
+    const { exitCode, stdout, stderr } = await run(["watch", "--after-index", "1", "/large"]);
 
     expect({ exitCode, stdout }).toEqual({ exitCode: 4, stdout: "" });
     expect(stderr).toMatch(/^Error: {2}401: The event in requested index is outdated and cleared /);
@@ -229,10 +229,7 @@ describe("watch", () => {
   });
 
   test("with --resume, reports missed events and continues", async () => {
-    // Exceed the stream history with values of a watched key, and then the v2 history.
-    const large = "x".repeat(1_000_000);
-    for (let i = 0; i < 100; i++) await server.client.txn().set("/large", large).commit();
-    await clearHistory();
+    await clearStreamHistory();
 
     const result = await run(["watch", "--resume", "--recursive", "--count", "2", "--after-index", "1", "/"]);
 
@@ -345,3 +342,10 @@ test.each([
     stderr: `Error:  ${problem}\n(Did you mean ${suggestion}?)\nSee ${path} --help.\n`,
   });
 });
+
+/** Exceeds the stream history with values of `/large`, and then the v2 history. */
+async function clearStreamHistory(): Promise<void> {
+  const large = "x".repeat(1_000_000);
+  for (let i = 0; i < 100; i++) await server.client.txn().set("/large", large).commit();
+  await clearHistory();
+}

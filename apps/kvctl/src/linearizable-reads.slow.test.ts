@@ -46,27 +46,32 @@ const valueOf = async (key: string) => (await member.cluster.keys.find(key))?.no
 describe.each(["kv", "v2"] as const)("on the %s API", (api) => {
   beforeEach(() => start(api));
 
-  test("get reads the member's local state by default", async () => {
-    expect((await kvctl(["--no-sync", "--endpoints", member.url, "get", "/app/a"])).stdout).toBe("old\n");
+  test("get --stale reads the member's local state", async () => {
+    expect((await kvctl(["--no-sync", "--endpoints", member.url, "get", "--stale", "/app/a"])).stdout).toBe(
+      "old\n",
+    );
   });
 
   test.each([
+    ["get /app/a", "new\n"],
     ["get --quorum /app/a", "new\n"],
-    ["ls --quorum /app", "/app/added\n"],
-    ["ls --quorum --recursive --sort /app", "/app/added\n"],
-    ["export --quorum /app", '"value":"new"'],
+    ["ls /app", "/app/added\n"],
+    ["ls --recursive --sort /app", "/app/added\n"],
+    ["export /app", '"value":"new"'],
   ])("%s", async (command, expected) => {
     expect(await run(...command.split(" "))).toContain(expected);
   });
 
-  test("diff --quorum", async () => {
+  test("diff", async () => {
     const current = file("app.yaml", "a: new\nadded: new\n_hidden: new\n");
 
-    expect(await run("diff", "--quorum", "/app", "--file", current)).toBe("");
+    expect(await run("diff", "/app", "--file", current)).toBe("");
   });
 
   test("apply", async () => {
-    await run("apply", "/app", "--prune", "--batches", "--file", file("app.yaml", "a: old\n_hidden: old\n"));
+    const wanted = file("app.yaml", "a: old\n_hidden: old\n");
+
+    await run("apply", "/app", "--prune", "--batches", "--allow-unlisted", "--file", wanted);
 
     const values = await Promise.all(["/app/a", "/app/_hidden", "/app/added"].map(valueOf));
     expect(values).toEqual(["old", "old", undefined]);
@@ -88,7 +93,7 @@ describe.each(["kv", "v2"] as const)("on the %s API", (api) => {
 
   test("import removes a TTL that a directory has just been given", async () => {
     await member.replicate((client) => client.keys.setDir("/copy/empty"));
-    const dump = file("dump.jsonl", await run("export", "--quorum", "/copy"));
+    const dump = file("dump.jsonl", await run("export", "/copy"));
     await member.cluster.keys.set("/copy/empty", "", { dir: true, prevExist: true, ttl: 600 });
 
     await run("import", "/copy", "--file", dump);
@@ -98,7 +103,7 @@ describe.each(["kv", "v2"] as const)("on the %s API", (api) => {
 
   test("import checks whether a directory with a short TTL has expired meanwhile", async () => {
     await member.cluster.keys.setDir("/copy/brief", { ttl: 600 });
-    const dump = (await run("export", "--quorum", "/copy")).replace(/"ttl":\d+/, '"ttl":2');
+    const dump = (await run("export", "/copy")).replace(/"ttl":\d+/, '"ttl":2');
 
     expect(await run("import", "/other", "--file", file("dump.jsonl", dump))).not.toContain("Error");
   });

@@ -42,7 +42,7 @@ const inFolder = (keys: Tree): Tree =>
   Object.fromEntries(Object.entries(keys).map(([name, value]) => [`out/${name}`, value]));
 
 async function pull(keys: Readonly<Record<string, string>>): Promise<void> {
-  const txn = server.client.txn().delete("/app", { recursive: true }).set("/app/_exists", "");
+  const txn = server.client.txn().delete("/app", { recursive: true });
   for (const [name, value] of Object.entries(keys)) txn.set(`/app/${name}`, value);
   await txn.commit();
   await run("pull", "/app", "--to", at("out"));

@@ -217,7 +217,7 @@ test("accepts global flags between a group and its command", async () => {
 
   await run(["role", "--no-sync", "--endpoints", server.url, "list"]);
 
-  expect(server.seen).toEqual(["GET /v2/auth/roles"]);
+  expect(server.seen).toEqual(["GET /v2/auth/roles?quorum=true"]);
 });
 
 describe("-o table", () => {
@@ -694,7 +694,7 @@ describe("with a server", () => {
     });
 
     expect(stdout).toBe("v\n");
-    expect(server.seen).toEqual(["GET /v2/keys/a?quorum=false&recursive=false&sorted=false"]);
+    expect(server.seen).toEqual(["GET /v2/keys/a?quorum=true&recursive=false&sorted=false"]);
   });
 
   test("reaches a remote endpoint through the proxy", async () => {
@@ -706,7 +706,7 @@ describe("with a server", () => {
 
     expect(stdout).toBe("v\n");
     expect(proxy.seen).toEqual([
-      "GET http://etcd.invalid:2379/v2/keys/a?quorum=false&recursive=false&sorted=false",
+      "GET http://etcd.invalid:2379/v2/keys/a?quorum=true&recursive=false&sorted=false",
     ]);
   });
 
@@ -768,7 +768,7 @@ describe("with a server", () => {
     const argv = ["--endpoints", server.url, "get", "/a"];
     const exitCode = await runProgram(argv, { printer, confirm: () => null, environment: {} });
 
-    expect(exitCode).toBe(4);
+    expect(exitCode).toBe(2);
     expect(stderr.replace(/error #0: .*/, "")).toBe(
       `Error:  client: etcd cluster is unavailable or misconfigured\n\n\n${hint}`,
     );
@@ -861,16 +861,20 @@ describe("with a server", () => {
   test.each([
     ["export", ["export", "/a"], 0],
     ["diff", ["diff", "/a", "/a"], 0],
-    ["get, as etcdctl's", ["get", "/a"], 4],
-  ])("only recursive reads get the longer default timeout: %s", async (_what, words, status) => {
-    await using server = await serve(
-      (response) => void setTimeout(() => response.end(JSON.stringify(KEY)), 1_200),
-    );
+    ["get", ["get", "/a"], 0],
+    ["get --stale, as etcdctl's", ["get", "--stale", "/a"], 2],
+  ])(
+    "only recursive and linearizable reads get a longer default timeout: %s",
+    async (_what, words, status) => {
+      await using server = await serve(
+        (response) => void setTimeout(() => response.end(JSON.stringify(KEY)), 1_200),
+      );
 
-    const { exitCode } = await run(["--no-sync", "--endpoints", server.url, ...words]);
+      const { exitCode } = await run(["--no-sync", "--endpoints", server.url, ...words]);
 
-    expect(exitCode).toBe(status);
-  });
+      expect(exitCode).toBe(status);
+    },
+  );
 
   test("export fails over from a hung member within the normal timeout", async () => {
     let hanging: string | undefined;
@@ -928,7 +932,7 @@ describe("with a server", () => {
       "/a",
     ]);
 
-    expect({ exitCode, stderr }).toEqual({ exitCode: 4, stderr: "Error:  context deadline exceeded\n" });
+    expect({ exitCode, stderr }).toEqual({ exitCode: 2, stderr: "Error:  context deadline exceeded\n" });
   });
 
   test("exits with 2, not 4, if the endpoint sync times out", async () => {
@@ -1348,7 +1352,7 @@ describe("users and roles", () => {
       "v3 Ranges:\n\tread a\\x0a\n\tread [a\\x0a, b\\xff)\n\tread [a\\x0a, <open ended>)\n",
     );
     expect((await runRole("remove", "r/")).stderr).toContain("only with etcdctl 3");
-    expect(server.seen).toEqual(["GET /v2/auth/roles/r", "GET /v2/auth/roles"]);
+    expect(server.seen).toEqual(["GET /v2/auth/roles/r?quorum=true", "GET /v2/auth/roles?quorum=true"]);
   });
 
   test.each([404, 200])("user add checks whether the user exists: %i", async (status) => {
@@ -1383,7 +1387,7 @@ describe("users and roles", () => {
     const { exitCode, stderr } = await run(["--no-sync", "--endpoints", server.url, "user", "add", "u1:p"]);
 
     expect({ exitCode, stderr }).toEqual({ exitCode: 1, stderr: "User u1 already exists\n" });
-    expect(server.seen).toEqual(["GET /v2/auth/users/u1"]);
+    expect(server.seen).toEqual(["GET /v2/auth/users/u1?quorum=true"]);
   });
 
   test.each([
@@ -1401,11 +1405,11 @@ describe("users and roles", () => {
   });
 
   test.each([
-    ["ls", "GET /v2/keys/?quorum=false&recursive=false&sorted=false"],
-    ["ls /web/", "GET /v2/keys/web/?quorum=false&recursive=false&sorted=false"],
-    ["ls /web", "GET /v2/keys/web?quorum=false&recursive=false&sorted=false"],
+    ["ls", "GET /v2/keys/?quorum=true&recursive=false&sorted=false"],
+    ["ls /web/", "GET /v2/keys/web/?quorum=true&recursive=false&sorted=false"],
+    ["ls /web", "GET /v2/keys/web?quorum=true&recursive=false&sorted=false"],
     ["watch --recursive /web/", "GET /v2/keys/web/?recursive=true&wait=true"],
-    ["rm --recursive /web/", "DELETE /v2/keys/web/?dir=false&recursive=true"],
+    ["rm --recursive --yes /web/", "DELETE /v2/keys/web/?dir=false&recursive=true"],
     ["import --file FILE /web/", "PUT /v2/keys/web/?dir=true"],
     ["import --file FILE /web", "PUT /v2/keys/web?dir=true"],
   ])("%s preserves a trailing slash, which prefix permissions require", async (line, firstRequest) => {
@@ -1464,13 +1468,17 @@ test("sends a write to a member that has a leader, whichever member served the s
   expect(lost.seen.filter((request) => request.startsWith("PUT"))).toEqual([]);
 });
 
-test("get warns about non-UTF-8 values only on a terminal", async () => {
+test("get warns if a server without /kv/ may have replaced bytes", async () => {
   const node = { key: "/a", value: "\ufffd\u0001", createdIndex: 1, modifiedIndex: 1 };
-  await using server = await serve((response) => response.end(JSON.stringify({ action: "get", node })));
-  const argv = ["--no-sync", "--endpoints", server.url, "get", "/a"];
+  await using server: Awaited<ReturnType<typeof serve>> = await serve((response) => {
+    if (server.seen.at(-1)?.includes("/kv/") === true) response.writeHead(404).end("404 page not found\n");
+    else response.end(JSON.stringify({ action: "get", node }));
+  });
 
-  expect(await stderrOnTerminal(argv)).toMatch(/^Warning: {2}the value may contain non-UTF-8 bytes/);
-  expect((await run(argv)).stderr).toBe("");
+  expect(await run(["--no-sync", "--endpoints", server.url, "get", "/a"])).toMatchObject({
+    exitCode: 0,
+    stderr: expect.stringMatching(/^Warning: {2}\/a may contain non-UTF-8 bytes/),
+  });
 });
 
 test.each([

@@ -10,7 +10,7 @@ import type { Credentials } from "./connection/credentials.ts";
 import type { Session } from "./connection/session.ts";
 import { diagnose, withDiagnosis } from "./cli/diagnosis.ts";
 import { ExitCode } from "./errors/exit-codes.ts";
-import { describeFailure, reasonsOf } from "./errors/format-error.ts";
+import { describeFailure, isUnavailable, reasonsOf } from "./errors/format-error.ts";
 import { HELP_FLAG, parseCommandFlags, parseFlags, usageError } from "./flags/flags.ts";
 import type { Flag, Level } from "./flags/flags.ts";
 import { GLOBAL_FLAGS, VERSION_FLAG, parseGlobals } from "./flags/global-flags.ts";
@@ -202,7 +202,10 @@ async function runCommand(
     // Member commands print their own warning.
     if (labels.includes("outcome unknown") && !path.includes(" member "))
       printer.hint("The change may have been applied, or may still be applied. Check before you retry.");
-    return failure.exitCode;
+    // Scripts take a read's 4 for "key not found".
+    const isOutage =
+      command.isRead === true && failure.exitCode === ExitCode.ServerError && isUnavailable(error);
+    return isOutage ? ExitCode.NoConnection : failure.exitCode;
   }
 }
 

@@ -94,7 +94,7 @@ export function DeleteDirectoryDialog(props: { readonly path: string; readonly o
       <p>
         {inside.value === null ? "Counting…" : <b>{describe(inside.value)}</b>}
         {inside.value !== null &&
-          " will be deleted, along with any hidden keys (_name), which are not counted or exported. This cannot be undone. To restore an export, create the directory again and import it."}
+          " will be deleted, along with any hidden keys (_name), which are not counted. This cannot be undone. To restore an export, create the directory again and import it."}
       </p>
       {inside.value?.hasLocks === true && (
         <p class="warning">

@@ -6,7 +6,6 @@ import type { ComponentChildren } from "preact";
 import { useRef } from "preact/hooks";
 import { Diff } from "../changes/change-line.tsx";
 import { NOT_RESTORED } from "../holders/ownership.ts";
-import { isHidden } from "../keys/path.ts";
 import { problemOf } from "../keys/writes.ts";
 import { FormDialog } from "../parts/form-dialog.tsx";
 import { notify, notifyProblem } from "../parts/notice.ts";
@@ -28,8 +27,7 @@ export function ImportDialog(props: {
   const done = useRef(new Set<Step>()).current;
   const doneCount = useSignal(0);
   const changedCount = steps.filter(({ now }) => now !== null).length;
-  const hiddenCount = steps.filter(isUnseen).length;
-  const newCount = steps.length - changedCount - hiddenCount;
+  const newCount = steps.length - changedCount;
   const submit = (_: object, gone: AbortSignal): Promise<string | null> =>
     problemOf(async () => {
       const conflicts = await executeImport(
@@ -41,13 +39,7 @@ export function ImportDialog(props: {
         notifyProblem(`Import stopped after ${done.size} of ${count(steps.length, "entry", "entries")}.`);
         return;
       }
-      const left = [
-        describeSkipped(conflicts.filter(isUnseen), "conflict with existing keys"),
-        describeSkipped(
-          conflicts.filter((step) => !isUnseen(step)),
-          "changed by another client",
-        ),
-      ];
+      const left = describeSkipped(conflicts);
       notify([`Imported ${count(done.size, "entry", "entries")}.`, left], {
         isProblem: conflicts.length > 0,
       });
@@ -65,12 +57,6 @@ export function ImportDialog(props: {
         <b>{count(newCount, "new entry", "new entries")}</b>, <b>{count(changedCount, "changed value")}</b>,{" "}
         {count(sameCount, "entry", "entries")} unchanged. Keys that are not in the file are kept.
       </p>
-      {hiddenCount > 0 && (
-        <p>
-          <b>{count(hiddenCount, "hidden entry", "hidden entries")}</b> (names starting with _). Hidden keys
-          cannot be compared, so they are written only if they do not exist.
-        </p>
-      )}
       {clashes.length > 0 && (
         <p class="warning">
           Skipped because a directory conflicts with a value: {visibleKeys(clashes.slice(0, 10))}{" "}
@@ -95,15 +81,10 @@ export function ImportDialog(props: {
   );
 }
 
-/** Reports whether the preview could not compare this key, because listings omit hidden keys. */
-function isUnseen({ entry }: Step): boolean {
-  return isHidden(entry.key);
-}
-
-function describeSkipped(steps: readonly Step[], reason: string): ComponentChildren {
+function describeSkipped(steps: readonly Step[]): ComponentChildren {
   if (steps.length === 0) return null;
   const keys = steps.slice(0, 5).map(({ key }) => key);
-  return [` Skipped ${count(steps.length, "key")} (${reason}): `, visibleKeys(keys), "."];
+  return [` Skipped ${count(steps.length, "key")} (changed by another client): `, visibleKeys(keys), "."];
 }
 
 function textOf(value: Step["entry"]["value"]): string | null {
@@ -120,7 +101,7 @@ function StepLine({ step }: { readonly step: Step }) {
           {visibleKey(key)}
           {entry.value === null && "/"}
         </code>
-        <span class="what">{isUnseen(step) ? "hidden" : now === null ? "new" : "changed"}</span>
+        <span class="what">{now === null ? "new" : "changed"}</span>
       </p>
       <Diff before={textOf(now?.value ?? null)} after={textOf(entry.value)} />
     </li>

@@ -17,10 +17,14 @@ const directory = (key: string, ...nodes: EventNode[][]): EventNode[] => [
 function serve(nodes: readonly object[], end: readonly object[] = [{ end: true }]): void {
   vi.stubGlobal("location", { href: "http://127.0.0.1:1/ui/" });
   vi.stubGlobal("fetch", async (url: string) => {
-    if (url.includes("/kv/txn")) return Response.json({ index: 7, reads: directory("/d") });
+    expect(url).not.toContain("stale");
     if (url.includes("/kv/leases/own")) return Response.json({ remaining: 9 });
     if (url.includes("/kv/leases/")) return Response.json({ errorCode: 601 }, { status: 404 });
-    return new Response([{ index: 7 }, ...nodes, ...end].map((line) => `${JSON.stringify(line)}\n`).join(""));
+    return new Response(
+      [{ index: 7 }, ...directory("/d"), ...nodes, ...end]
+        .map((line) => `${JSON.stringify(line)}\n`)
+        .join(""),
+    );
   });
 }
 

@@ -22,19 +22,15 @@ const CONFLICT_CODES: ReadonlySet<number> = new Set([
 /** Reads a directory and its descendants, parents first. Returns none if it does not exist. @throws {ApiError} */
 export async function readTree(root: string): Promise<readonly EventNode[]> {
   try {
-    const response = await request(`/kv/list${encodeKey(root)}/?recursive=true&stale=true`);
+    const response = await request(`/kv/list${encodeKey(root)}/?recursive=true&hidden=true&self=true`);
     const lines = new TextDecoder()
       .decode(await readBytes(response))
       .trimEnd()
       .split("\n");
     if (lines.pop()?.startsWith('{"end":') !== true)
       throw new ApiError(0, 0, "The response was interrupted.");
-    // A listing starts with its index, and omits the directory itself.
-    const { nodes } = await readNodes([root || "/"], new AbortController().signal);
-    return [
-      ...nodes.map((node) => ({ ...node, key: root })),
-      ...lines.slice(1).map((line) => fromWire(JSON.parse(line))),
-    ];
+    const [own, ...descendants] = lines.slice(1).map((line) => fromWire(JSON.parse(line)));
+    return own === undefined ? [] : [{ ...own, key: root }, ...descendants];
   } catch (error) {
     if (error instanceof ApiError && error.code === Code.Unauthorized)
       throw new ApiError(401, 0, `This requires read permission on every key under ${root || "/"}.`);
@@ -69,7 +65,7 @@ async function readRemaining(ids: IterableIterator<string>): Promise<ReadonlyMap
   const work = async (): Promise<void> => {
     for (const id of ids) {
       try {
-        seconds.set(id, (await requestJson<{ remaining: number }>(`/kv/leases/${id}?stale=true`)).remaining);
+        seconds.set(id, (await requestJson<{ remaining: number }>(`/kv/leases/${id}`)).remaining);
       } catch (error) {
         if (!(error instanceof ApiError && error.code === Code.LeaseNotFound)) throw error;
       }
@@ -83,7 +79,7 @@ async function readRemaining(ids: IterableIterator<string>): Promise<ReadonlyMap
  * Applies an import, creating directories first and in order. Calls `onDone` for each completed step, and
  * starts no write after `gone` is aborted.
  *
- * @returns the steps skipped because of a concurrent write or an existing hidden key, in the order of `steps`.
+ * @returns the steps skipped because of a concurrent write, in the order of `steps`.
  * @throws {ApiError} on any other failure, leaving the import partially applied.
  */
 export async function executeImport(

@@ -76,9 +76,7 @@ test("prints and writes only the difference from the live state", async () => {
   const file = "a: 1\nb: {c: 2}\n_hidden: {d: 3}\nempty: {}";
   expect(await apply(file)).toMatchObject({
     exitCode: 0,
-    stderr: expect.stringMatching(
-      /\/empty: an empty mapping.*--lists keys\n.*\/_hidden.*\napplied 4 changes\n$/,
-    ),
+    stderr: expect.stringMatching(/\/empty: an empty mapping.*--lists keys\napplied 4 changes\n$/),
   });
   await server.client.keys.set("/app/a", "edited");
   await server.client.keys.set("/app/extra", "kept");
@@ -139,7 +137,7 @@ test("prunes by path component, and spares hidden and expiring keys", async () =
   expect((await apply("a: 1", "--prune", "--dry-run")).stdout).toBe("");
   expect(await apply("up: 1", "--prune", "--batches")).toMatchObject(failed(4, "keeps hidden and expiring"));
   expect(await run("export", "/app", "--format", "yaml")).toMatchObject({
-    stdout: "a: 1\nprivate: {}\nup: {}\n",
+    stdout: "_x: 1\na: 1\nprivate:\n  _x: 1\nup: {}\n",
     stderr: "Warning:  4 keys with a TTL or lease omitted\n",
   });
   expect((await apply("ttl: 1")).stdout).toBe('- /ttl "1" (expires)\n+ /ttl "1"\n');

@@ -5,13 +5,12 @@ import { runMarkOf } from "@kv/server/internal/history";
 import type { Call } from "../cli/command.ts";
 import type { Entry } from "../dump/format.ts";
 import { argumentError } from "../errors/kvctl-error.ts";
-import { onOneLine } from "../io/escape.ts";
 import { readFiles } from "./layers.ts";
 import { atLivePaths, withMovesUp } from "./moved-entries.ts";
 import { planChanges } from "./plan.ts";
 import { reconcile } from "./reconcile.ts";
-import { nameSome } from "../io/pluralize.ts";
 import { isHidden, rootOf } from "../tree/key-path.ts";
+import { checkListable } from "../tree/unlisted-keys.ts";
 import { showsHiddenKeys, VERSION_KEY, versionValue } from "../tree/version-key.ts";
 
 /** Runs `kvctl apply`. */
@@ -31,14 +30,11 @@ export async function applyFile(call: Call, directory: string): Promise<void> {
     throw argumentError("the file has no keys, so --prune would delete everything; use rm --recursive");
   if (entries.size === 0) printer.warn("the file has no keys");
   const hidden = [...entries.keys()].filter(isHidden);
-  if (hidden.length > 0)
-    printer.warn(
-      `${nameSome(hidden.map(onOneLine))}: a name that starts with _ is hidden from ls and export; rename it, or read it with get`,
-    );
   // A list is one setting, so it replaces all of its previous items.
   const replaces = (key: string): boolean => tree.isInList(key);
 
   await using session = await call.connect({ lists: true, writes: true });
+  await checkListable(call, session, hidden);
   const followsMoves = (await session.client.features({ signal: session.signal })).level >= 2;
   await reconcile(call, session, {
     directory,

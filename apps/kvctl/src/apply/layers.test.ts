@@ -141,10 +141,26 @@ test.each<[string, Texts, string]>([
   expect(await run(command, files)).toMatchObject({ exitCode: 0, stderr: expect.stringContaining(message) });
 });
 
-test("export warns about the hidden keys of an earlier apply", async () => {
+test("export and diff include hidden keys, which --prune spares, but not the mark of apply", async () => {
   await run("apply", { "a.yaml": "a: {_b: 1}" });
-  await run("apply", { "a.yaml": "c: 1" });
-  expect((await run("export --format yaml")).stderr).toContain("hidden keys");
+  await run("apply --prune", { "a.yaml": "c: 1" });
+
+  expect(await run("export --format env")).toMatchObject({ stdout: "a__b=1\nc=1\n" });
+  expect(await run("diff", { "a.yaml": "c: 1" })).toMatchObject({
+    exitCode: 6,
+    stdout: '- /a/\n- /a/_b "1"\n',
+  });
+});
+
+test.each([
+  ["import", '[{"key": "a/b", "value": "w6k="}]'],
+  ["apply", '[\n\t{\n\t\t"key": "a/b",\n\t\t"value": "w6k="\n\t}\n]'],
+  ["apply", '[{"value": "w6k=", "key": "a/b"}]'],
+  ["apply", '{"key": "a/b", "value": "w6k="}\n{"key": "a/", "value": null}'],
+])("%s decodes a Consul export without flags (%#)", async (command, text) => {
+  await run(command, { [text.startsWith("[") ? "a.json" : "a.jsonl"]: text });
+
+  expect(await values()).toEqual({ "a/b": "é" });
 });
 
 test("import reads consul kv export, with folders and binary values", async () => {

@@ -1,4 +1,4 @@
-// Reads the current keys of the directory that a run changes, including hidden keys, which listings omit.
+// Reads the current keys of the directory that a run changes. Of the hidden keys, it reads only the named ones.
 
 import { EtcdErrorCode } from "@kv/client";
 import type { Client, Node } from "@kv/client";
@@ -10,7 +10,7 @@ import { failure } from "../errors/kvctl-error.ts";
 import { onOneLine } from "../io/escape.ts";
 import { TXN_LIMITS } from "../tree/batches.ts";
 import { isHidden, rootOf } from "../tree/key-path.ts";
-import { hasListings, readTree } from "../tree/read-tree.ts";
+import { hasListings, readTree, V2_READ } from "../tree/read-tree.ts";
 
 /** A directory on a server. */
 export interface Target {
@@ -22,7 +22,7 @@ export interface Target {
   readonly hasKvApi: boolean;
 }
 
-/** Returns the live state of the hidden keys among `entries`, which a listing of `directory` omits. */
+/** Returns the live state of the hidden keys among `entries`, which not every server lists. */
 export async function readHiddenKeys(
   { client, signal }: Session,
   directory: string,
@@ -50,7 +50,9 @@ export async function readKeys(
   while (paths.length > 0) {
     const chunk = paths.splice(0, TXN_LIMITS.writes);
     if (hasKvApi) nodes.push(...(await client.keys.getMany(chunk, options)));
-    else for (const path of chunk) nodes.push((await client.keys.find(path, options))?.node ?? null);
+    else
+      for (const path of chunk)
+        nodes.push((await client.keys.find(path, { ...options, ...V2_READ }))?.node ?? null);
   }
   return new Map(nodes.filter((node) => node !== null).map((node) => [node.key.slice(root.length), node]));
 }
@@ -64,7 +66,7 @@ export async function readDirectory(
   const live = new Map<string, Node>();
   try {
     // With the trailing slash, a permission for DIR/* is sufficient on /v2.
-    for (const node of (await readTree(client, `${root}/`, { stale: false, signal })).nodes) {
+    for (const node of (await readTree(client, `${root}/`, { stale: false, hidden: false, signal })).nodes) {
       if (node.key.length <= root.length) throw failure(`${onOneLine(root)} is not a directory`);
       live.set(node.key.slice(root.length), node);
     }

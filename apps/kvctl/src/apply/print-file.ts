@@ -1,10 +1,8 @@
 // Prints an exported directory as a configuration file, for `export --format`.
 
 import type { Call } from "../cli/command.ts";
-import type { Session } from "../connection/session.ts";
 import type { Entry, FileFormat } from "../dump/format.ts";
 import { formatFile } from "./formats.ts";
-import { hasHiddenKeys, hiddenKeysIn } from "../tree/version-key.ts";
 
 /** Prints nothing if the format cannot express the entries. */
 export async function printFile(
@@ -19,14 +17,4 @@ export async function printFile(
   };
   for (const line of await formatFile(entries, format, (text) => printer.warn(text), options))
     printer.line(line);
-}
-
-/** Warns if `apply` has stored keys in `root` that no listing returns. */
-export async function warnAboutHiddenKeys(
-  { printer }: Call,
-  { client, signal }: Session,
-  root: string,
-): Promise<void> {
-  if (await hasHiddenKeys(client, root, { stale: true, signal }))
-    printer.warn(`${hiddenKeysIn("here")}; to export them, use --data-dir and --hidden`);
 }

@@ -16,6 +16,25 @@ export const TTL_FLAG: Flag = {
   help: "time to live, such as 30 (seconds) or 5m; 0 or less means no expiry",
 };
 
+export const READ_FLAGS: readonly Flag[] = [
+  { name: "stale", kind: "boolean", help: "read one member's local state, which needs no quorum" },
+  { name: "quorum", short: "q", kind: "boolean", help: "use a linearizable read (default)" },
+];
+
+/** Returns whether the command reads a member's local state. */
+export function staleFlag({ flags }: Pick<Call, "flags">): boolean {
+  if (flags.has("stale") && flags.has("quorum")) throw argumentError("--stale cannot be used with --quorum");
+  return flags.has("stale");
+}
+
+/** Rejects an empty name in a directory whose contents the command deletes, as after an unset shell variable. */
+export function checkSubtreeArgument({ flags }: Call, directory: string): void {
+  const problem = `${JSON.stringify(directory)} has an empty name`;
+  if (directory === "" || directory.includes("//")) throw argumentError(problem);
+  if (directory.endsWith("/") && !flags.has("yes"))
+    throw argumentError(`${problem} after its last slash; remove the slash, or pass --yes`);
+}
+
 /** Returns the key argument. Throws E_ARGUMENT if it is missing. */
 export function keyArgument({ words }: Call): string {
   const [key] = words;

@@ -35,6 +35,8 @@ export interface Command {
    * in any position. Default: 1.
    */
   readonly literalCount?: number;
+  /** Whether the command only reads keys, and so exits with 2 in an outage. */
+  readonly isRead?: true;
   /** Whether a program follows `--`. `words` then includes the `--`. */
   readonly takesProgram?: true;
   /** Runs the command. Without an exit code, it succeeds. Thrown errors are formatted by format-error.ts. */

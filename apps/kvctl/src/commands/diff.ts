@@ -9,6 +9,7 @@ import { ExitCode } from "../errors/exit-codes.ts";
 import { argumentError } from "../errors/kvctl-error.ts";
 import { exportSubtree } from "../dump/export-subtree.ts";
 import type { Entry } from "../dump/format.ts";
+import { READ_FLAGS, staleFlag } from "../cli/arguments.ts";
 import type { Call, Command } from "../cli/command.ts";
 import { printDifference } from "../dump/difference.ts";
 import { parentsOf, rootOf } from "../tree/key-path.ts";
@@ -20,11 +21,9 @@ export const diff: Command = {
   summary: "compare a subtree with another one or a file, ignoring TTLs; exit with 6 if they differ",
   example: "kvctl diff /config/staging /config/production",
   hasJson: true,
+  isRead: true,
   literalCount: 0,
-  flags: [
-    ...FILE_FLAGS,
-    { name: "quorum", short: "q", kind: "boolean", help: "use a linearizable (quorum) read" },
-  ],
+  flags: [...FILE_FLAGS, ...READ_FLAGS],
   run: async (call) => {
     const { words, flags, printer, connect } = call;
     const [left, right = ""] = words;
@@ -33,6 +32,7 @@ export const diff: Command = {
       throw argumentError("expected two keys, or one key and --file");
     const misplaced = FILE_FLAGS.find(({ name }) => file === undefined && flags.has(name));
     if (misplaced !== undefined) throw argumentError(`--${misplaced.name} requires --file`);
+    const stale = staleFlag(call);
     printer.outliveReader();
     const exported =
       file === undefined
@@ -40,7 +40,7 @@ export const diff: Command = {
         : withDirectories(await (await import("../apply/layers.ts")).readComparable(call));
     await using session = await connect({ lists: true });
     const { client, signal } = session;
-    const options = { stale: !flags.has("quorum"), signal };
+    const options = { stale, signal };
     const inexact = new Set<string>();
     const read = (root: string): Promise<readonly Entry[]> =>
       exportSubtree(client, root, {

@@ -7,6 +7,7 @@ export const exec: Command = {
   usage: "DIR… -- COMMAND [ARGUMENTS…]",
   summary: "run a command with keys as environment variables",
   example: "kvctl exec /config/shared /config/web -- ./server",
+  isRead: true,
   flags: [
     { name: "allow-env", kind: "texts", help: "allow this variable, although it can load code" },
     { name: "hidden", kind: "texts", help: "also pass this hidden key, relative to DIR; may be repeated" },

@@ -5,6 +5,7 @@ import { argumentError } from "../errors/kvctl-error.ts";
 import { ExitCode } from "../errors/exit-codes.ts";
 import { fileFormatOf, formatEntry } from "../dump/format.ts";
 import type { Entry } from "../dump/format.ts";
+import { READ_FLAGS, staleFlag } from "../cli/arguments.ts";
 import { SOURCE_FLAGS } from "./history.ts";
 import type { Command } from "../cli/command.ts";
 import { exportSubtree } from "../dump/export-subtree.ts";
@@ -14,9 +15,10 @@ import { trimSlashes } from "../tree/key-path.ts";
 export const exportCommand: Command = {
   name: "export",
   usage: "[KEY]",
-  summary: "print a subtree as JSON lines, with TTLs and without hidden keys",
+  summary: "print a subtree as JSON lines, with TTLs",
   example: "kvctl export --format yaml /config",
   hasJson: true,
+  isRead: true,
   literalCount: 0,
   flags: [
     { name: "format", kind: "text", help: "jsonl (default), or yaml, json or env without expiring keys" },
@@ -35,7 +37,7 @@ export const exportCommand: Command = {
       kind: "texts",
       help: "with env: allow this variable although it can load code; may be repeated",
     },
-    { name: "quorum", short: "q", kind: "boolean", help: "use a linearizable (quorum) read" },
+    ...READ_FLAGS,
     {
       name: "at",
       kind: "text",
@@ -70,7 +72,8 @@ export const exportCommand: Command = {
       return print(await (await import("../history/sources/select-source.ts")).exportPast(call));
     if (flags.text("data-dir") !== undefined) {
       if (format !== "jsonl") throw argumentError(`--format ${format} cannot be used with --data-dir`);
-      if (flags.has("quorum")) throw argumentError("--quorum cannot be used with --data-dir");
+      for (const { name } of READ_FLAGS)
+        if (flags.has(name)) throw argumentError(`--${name} cannot be used with --data-dir`);
       return (await import("../data/export.ts")).exportDirectory(call);
     }
     if (flags.has("hidden") || flags.has("wal-dir")) {
@@ -80,13 +83,14 @@ export const exportCommand: Command = {
       if (flags.has(name)) throw argumentError(`--${name} requires --data-dir`);
     }
     const [root = "/"] = words;
+    const stale = staleFlag(call);
     printer.keepPromptsOffStdout();
     await using session = await connect({ lists: true });
     const { client, signal } = session;
     const above = trimSlashes(root);
     const shortened = new Set<string>();
     const entries = await exportSubtree(client, root, {
-      stale: !flags.has("quorum"),
+      stale,
       signal,
       onBlocked: (error) =>
         printer.warn(
@@ -101,9 +105,6 @@ export const exportCommand: Command = {
         printer.warn(
           `${key}: exported with a TTL of 1 s, because its lease expired or belongs to another user`,
         );
-    await print(entries);
-    if (format !== "jsonl")
-      await (await import("../apply/print-file.ts")).warnAboutHiddenKeys(call, session, root);
-    return ExitCode.Success;
+    return await print(entries);
   },
 };

@@ -1,16 +1,12 @@
 // `get` prints the value of a key.
 
-import { EtcdErrorCode } from "@kv/client";
-import type { Client, ReadOptions } from "@kv/client";
-import { isCode } from "@kv/client/internal";
 import { textToBytes } from "@kv/shared/byte-strings";
 import { canMove, isValuePath } from "@kv/store/internal";
 import { KvctlError, argumentError, failure } from "../errors/kvctl-error.ts";
 import { rootOf } from "../tree/key-path.ts";
 import { hasMoves, locate } from "../tree/moved-key.ts";
-import { REPLACEMENT_CHARACTER } from "../tree/read-tree.ts";
-import { explainMissing } from "../tree/v3-path.ts";
-import { keyArgument } from "../cli/arguments.ts";
+import { readKey } from "../tree/read-key.ts";
+import { READ_FLAGS, keyArgument, staleFlag } from "../cli/arguments.ts";
 import type { Command } from "../cli/command.ts";
 
 export const get: Command = {
@@ -19,60 +15,39 @@ export const get: Command = {
   summary: "print the value of a key",
   example: "kvctl get /config/color",
   hasJson: true,
+  isRead: true,
   hidesSurplus: "all",
   flags: [
     { name: "sort", kind: "boolean", help: "ignored; accepted for compatibility with etcdctl" },
-    { name: "quorum", short: "q", kind: "boolean", help: "use a linearizable (quorum) read" },
+    ...READ_FLAGS,
     { name: "raw", kind: "boolean", help: "print the value's exact bytes, without a newline" },
   ],
   run: async (call) => {
     const key = keyArgument(call);
+    const stale = staleFlag(call);
     const isRaw = call.flags.has("raw");
     if (isRaw && call.globals.output !== "simple")
       throw argumentError("--raw cannot be combined with --output");
     if (isRaw) call.printer.keepPromptsOffStdout();
-    await using session = await call.connect();
-    let result = await session.client.keys
-      .get(key, {
-        recursive: false,
-        sorted: call.flags.has("sort"),
-        quorum: call.flags.has("quorum"),
-        signal: session.signal,
-      })
-      .catch((error: unknown) => explainMissing(session, key, error));
-    const options = { stale: !call.flags.has("quorum"), signal: session.signal };
+    await using session = await call.connect({ needsQuorum: !stale });
+    let result = await readKey(session, key, {
+      recursive: false,
+      sorted: call.flags.has("sort"),
+      hidden: false,
+      stale,
+    });
     if (result.node.dir) {
       const home = result.node.key;
       const hasValue = result.node.nodes?.some((child) => isValuePath(child.key)) === true;
       const isMoved = hasValue && canMove(home) && (await hasMoves(session));
-      const file = isMoved ? (await locate(session, rootOf(key), options.stale))?.file : null;
+      const file = isMoved ? (await locate(session, rootOf(key), stale))?.file : null;
       if (!file) throw new KvctlError("E_ARGUMENT", `${home}: is a directory`);
-      if (isRaw) return call.printer.bytes(textToBytes(file.value ?? ""));
-      result = { ...result, node: { ...file, key: home, value: file.value?.toWellFormed() ?? "" } };
+      result = { ...result, node: { ...file, key: home } };
     }
-    const value = result.node.value ?? "";
-    // The v2 API, which every server has, alters only bytes that are not UTF-8.
-    const isExact = !value.includes(REPLACEMENT_CHARACTER);
-    if (isRaw)
-      return call.printer.bytes(isExact ? Buffer.from(value) : await readBytes(session.client, key, options));
+    const problem = `${key} may contain non-UTF-8 bytes, which this server`;
+    if (isRaw && !result.isExact) throw failure(`${problem} cannot return`);
+    if (isRaw) return call.printer.bytes(textToBytes(result.node.value ?? ""));
     call.printer.result(result, call.globals.output);
-    // Saving this output would produce a corrupt copy, as it does with etcdctl.
-    if (!isExact) {
-      call.printer.hint(
-        "Warning:  the value may contain non-UTF-8 bytes, which the server replaces with U+FFFD; use --raw for the exact bytes",
-      );
-    }
+    if (!result.isExact) call.printer.warn(`${problem} replaces with U+FFFD`);
   },
 };
-
-/** Reads a value's exact bytes with a read-only transaction, which works at every feature level. */
-async function readBytes(client: Client, key: string, options: ReadOptions): Promise<Uint8Array> {
-  const txn = client.txn().get(key);
-  const { reads } = await txn.commit(options).catch((error: unknown) => {
-    if (!isCode(error, EtcdErrorCode.NotImplemented)) throw error;
-    throw failure(`${key} may contain non-UTF-8 bytes, which this server cannot return`, error);
-  });
-  const value = reads[0]?.value ?? null;
-  if (value === null) throw failure(`${key} was deleted while it was read`);
-  return textToBytes(value);
-}

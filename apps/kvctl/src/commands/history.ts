@@ -65,6 +65,7 @@ export const history: Command = {
   usage: "KEY",
   summary: "print each change of a key or directory, with the command that reverts it",
   example: "kvctl history /config --limit 10",
+  isRead: true,
   hasJson: true,
   literalCount: 0,
   flags: [

@@ -3,6 +3,7 @@
 
 import { argumentError } from "../errors/kvctl-error.ts";
 import type { Command } from "../cli/command.ts";
+import { ALLOW_UNLISTED_FLAG } from "../tree/unlisted-keys.ts";
 
 const CONCURRENCY = 10;
 
@@ -21,6 +22,7 @@ export const importCommand: Command = {
     { name: "v3", kind: "boolean", help: "write the keys to the v3 API of an etcd 3 cluster" },
     { name: "snap", kind: "text", help: "import this etcd 0.4 snapshot (/v2/migration/snapshot) instead" },
     { name: "hidden", kind: "texts", help: "with --snap: also import this hidden key; may be repeated" },
+    ALLOW_UNLISTED_FLAG,
     { name: "c", kind: "integer", help: `number of concurrent writes (default: ${CONCURRENCY})` },
   ],
   run: async (call) => {

@@ -106,6 +106,7 @@ async function revokeAll(call: Call, user: string): Promise<void> {
 
 const list: Command = {
   name: "list",
+  isRead: true,
   usage: "[ID]",
   summary: "list all leases, or the keys of one lease",
   example: "kvctl lease list",

@@ -4,7 +4,9 @@ import type { Node } from "@kv/client";
 import { argumentError } from "../errors/kvctl-error.ts";
 import { shellWord } from "../io/shell-quote.ts";
 import type { Call, Command } from "../cli/command.ts";
-import { explainMissing } from "../tree/v3-path.ts";
+import { READ_FLAGS, staleFlag } from "../cli/arguments.ts";
+import { readKey } from "../tree/read-key.ts";
+import { REPLACEMENT_CHARACTER } from "../tree/read-tree.ts";
 import { walk } from "../tree/walk.ts";
 
 export const ls: Command = {
@@ -13,11 +15,12 @@ export const ls: Command = {
   summary: "list the keys of a directory",
   example: "kvctl ls --recursive --sort /config",
   hasJson: true,
+  isRead: true,
   flags: [
     { name: "sort", kind: "boolean", help: "sort by key" },
     { name: "recursive", short: "r", kind: "boolean", help: "list subdirectories recursively" },
     { name: "p", kind: "boolean", help: "append a slash to directories" },
-    { name: "quorum", short: "q", kind: "boolean", help: "use a linearizable (quorum) read" },
+    ...READ_FLAGS,
     { name: "limit", kind: "integer", help: "list at most this many keys, sorted" },
     { name: "after", kind: "text", help: "list the keys after this one, sorted" },
   ],
@@ -25,16 +28,13 @@ export const ls: Command = {
   run: async (call) => {
     const { words, flags, globals, printer, connect } = call;
     if (flags.integer("limit") !== undefined || flags.text("after") !== undefined) return listPage(call);
-    await using session = await connect();
-    const { node } = await session.client.keys
-      .get(words[0] ?? "/", {
-        recursive: flags.has("recursive"),
-        sorted: flags.has("sort"),
-        quorum: flags.has("quorum"),
-        signal: session.signal,
-      })
-      .catch((error: unknown) => explainMissing(session, words[0] ?? "/", error));
+    const options = { recursive: flags.has("recursive"), sorted: flags.has("sort"), stale: staleFlag(call) };
+    await using session = await connect({ needsQuorum: !options.stale });
+    const { node, isExact } = await readKey(session, words[0] ?? "/", options);
     const nodes = [...walk(node)].slice(node.dir ? 1 : 0);
+    const hasValues = globals.table || globals.output === "json";
+    if (!isExact && (hasValues || nodes.some(({ key }) => key.includes(REPLACEMENT_CHARACTER))))
+      printer.warn("the listing may contain non-UTF-8 bytes, which this server replaces with U+FFFD");
     if (globals.output === "json") return printer.json({ nodes: nodes.map(jsonOf), more: false });
     if (globals.table) {
       const { formatTable } = await import("../io/table.ts");
@@ -47,7 +47,9 @@ export const ls: Command = {
 };
 
 /** Prints one page of a listing. An empty --after starts at the beginning, which simplifies shell loops. */
-async function listPage({ words, flags, globals, printer, connect }: Call): Promise<void> {
+async function listPage(call: Call): Promise<void> {
+  const { words, flags, globals, printer, connect } = call;
+  const stale = staleFlag(call);
   const limit = flags.integer("limit");
   if (limit !== undefined && limit < 1) throw argumentError("--limit must be at least 1");
   await using session = await connect({ lists: true });
@@ -57,7 +59,7 @@ async function listPage({ words, flags, globals, printer, connect }: Call): Prom
     limit,
     after: flags.text("after") || undefined,
     values: hasDetails,
-    stale: !flags.has("quorum"),
+    stale,
     signal: session.signal,
   });
   printer.neverBlock(); // the server closes a listing that waits too long for its reader
@@ -77,9 +79,9 @@ const HEADINGS = ["KEY", "TYPE", "VALUE", "TTL", "CREATED", "MODIFIED"];
 
 function jsonOf({ key, value, dir, ttl, createdIndex, modifiedIndex }: Node): object {
   return {
-    key: key.toWellFormed(),
+    key,
     dir,
-    value: dir ? null : (value ?? "").toWellFormed(),
+    value: dir ? null : (value ?? ""),
     ttl,
     createdIndex,
     modifiedIndex,

@@ -7,6 +7,7 @@ export const pull: Command = {
   usage: "DIR --to FOLDER",
   summary: "write keys to files, and reload a program",
   example: "kvctl pull /nginx --to /etc/nginx/kv --watch --reload-cmd 'nginx -s reload'",
+  isRead: true,
   flags: [
     { name: "to", kind: "text", help: "the folder that gets one file per key" },
     { name: "watch", kind: "boolean", help: "keep the files current until interrupted" },

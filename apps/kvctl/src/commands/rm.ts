@@ -2,7 +2,7 @@
 
 import type { Node } from "@kv/client";
 import { ExitCode } from "../errors/exit-codes.ts";
-import { compareFlags, keyArgument } from "../cli/arguments.ts";
+import { checkSubtreeArgument, compareFlags, keyArgument } from "../cli/arguments.ts";
 import type { Call, Command } from "../cli/command.ts";
 import { pluralize } from "../io/pluralize.ts";
 import { walk } from "../tree/walk.ts";
@@ -22,7 +22,7 @@ export const rm: Command = {
       kind: "boolean",
       help: "remove a directory and its contents; prompts for confirmation on a terminal",
     },
-    { name: "yes", kind: "boolean", help: "skip the confirmation prompt" },
+    { name: "yes", kind: "boolean", help: "skip the confirmation prompt, and allow a trailing slash" },
     { name: "with-value", kind: "text", help: "remove only if the current value matches" },
     { name: "with-index", kind: "integer", help: "remove only if the modified index matches" },
   ],
@@ -30,6 +30,7 @@ export const rm: Command = {
     const key = keyArgument(call);
     const { prevValue, prevIndex } = compareFlags(call, { value: "with-value", index: "with-index" });
     const recursive = call.flags.has("recursive");
+    if (recursive && key !== "/") checkSubtreeArgument(call, key); // the server never removes the root
     if (recursive && !call.flags.has("yes") && !(await isConfirmed(call, key))) {
       call.printer.note("nothing was removed");
       return ExitCode.Failed;
@@ -41,7 +42,7 @@ export const rm: Command = {
     const removal = (): ReturnType<typeof keys.delete> => {
       if (prevValue !== undefined) return keys.compareAndDelete(key, { prevValue, prevIndex, signal });
       if (prevIndex !== undefined) return keys.compareAndDelete(key, { prevIndex, signal });
-      return keys.delete(key, { dir, recursive, signal });
+      return keys.delete(key, { dir, recursive, allowTrailingSlash: true, signal });
     };
     const result = await removal();
     // Like etcdctl, kvctl ignores flags after the key if other flags precede it, and warns only on a terminal. A script
@@ -92,6 +93,6 @@ async function isConfirmed(call: Call, key: string): Promise<boolean> {
 async function read({ connect }: Call, key: string): Promise<{ node: Node; endpoint: string }> {
   await using session = await connect({ lists: true });
   const { client, signal } = session;
-  const { node } = await client.keys.get(key, { recursive: true, signal });
+  const { node } = await client.keys.get(key, { recursive: true, preserveBytes: false, signal });
   return { node, endpoint: client.endpoints[0] ?? "" };
 }

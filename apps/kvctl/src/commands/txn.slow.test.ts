@@ -121,7 +121,7 @@ test.each(["/", "/d", "d/", "/d/a", "/d/empty"])("export %s prints what a v2 rea
   const { keys } = server.client;
   await keys.mkdir("/d", { ttl: 1_000 });
   await keys.mkdir("/d/empty");
-  for (const key of ["/d/a", "/d/a-b", "/d/_hidden", "/d/é/ü", "/d/😀"]) await keys.set(key, `${key}\n€`);
+  for (const key of ["/d/a", "/d/a-b", "/d/é/ü", "/d/😀"]) await keys.set(key, `${key}\n€`);
   const expected = await readSubtree(server.client, root);
   const { stdout, stderr } = await run("--debug", "export", root);
   expect(withoutSeconds(stdout)).toBe(

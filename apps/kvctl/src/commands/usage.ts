@@ -18,6 +18,7 @@ export const top: Command = {
 
 export const du: Command = {
   name: "du",
+  isRead: true,
   usage: "[DIR]",
   summary: "show the keys and memory under each child of a directory",
   example: "kvctl du /app",
@@ -43,6 +44,7 @@ export const quota: CommandGroup = {
     },
     {
       name: "list",
+      isRead: true,
       usage: "",
       summary: "list the quotas and their use",
       example: "kvctl quota list",

@@ -1,6 +1,8 @@
 // The event stream shared by `watch` and `exec-watch`.
 
-import type { WatchEvent } from "@kv/client";
+import { EtcdErrorCode } from "@kv/client";
+import type { WatchEvent, WatchOptions } from "@kv/client";
+import { isCode } from "@kv/client/internal";
 import { argumentError } from "../errors/kvctl-error.ts";
 import type { Flag } from "../flags/flags.ts";
 import { keyArgument } from "../cli/arguments.ts";
@@ -45,14 +47,13 @@ export async function* watchedEvents(call: Call): AsyncGenerator<ChangeEvent, vo
     await using session = await (resumes
       ? connectToResume(call, interrupt.signal)
       : call.connect({ limitsDialing: true }));
-    const events = session.client.watch(key, {
+    const events = watchExactly(call, session, key, {
       recursive: call.flags.has("recursive"),
       from: after > 0 ? after + 1 : undefined,
       reconnectLimit: resumes ? undefined : RECONNECT_LIMIT,
       // No timeout, as in etcdctl: proxies such as nginx hold back the response headers until an event
       // arrives.
       timeoutMs: resumes ? undefined : 0,
-      stream: resumes, // without --resume, send the same requests as etcdctl
       signal: interrupt.signal,
     });
     for await (const event of events) {
@@ -67,6 +68,22 @@ export async function* watchedEvents(call: Call): AsyncGenerator<ChangeEvent, vo
     if (!interrupt.signal.aborted) throw error;
   } finally {
     process.removeListener("SIGINT", onInterrupt);
+  }
+}
+
+/** Watches with exact bytes. If the server cannot return those of an event, it warns and continues with U+FFFD. */
+async function* watchExactly(
+  { printer }: Call,
+  { client }: Session,
+  key: string,
+  options: WatchOptions,
+): AsyncGenerator<WatchEvent, void, void> {
+  try {
+    yield* client.watch(key, options);
+  } catch (error) {
+    if (!isCode(error, EtcdErrorCode.NotImplemented) || error.index === null) throw error;
+    printer.warn("the events may contain non-UTF-8 bytes, which this server replaces with U+FFFD");
+    yield* client.watch(key, { ...options, from: error.index, seen: true, preserveBytes: false });
   }
 }
 

@@ -3,6 +3,8 @@
 import type { Client, KeyResult, Value, WriteOptions } from "@kv/client";
 import { argumentError } from "../errors/kvctl-error.ts";
 import { writeKey } from "../tree/moved-key.ts";
+import { rootOf } from "../tree/key-path.ts";
+import { ALLOW_UNLISTED_FLAG, checkListable } from "../tree/unlisted-keys.ts";
 import { checkLeaseId, setWithLease } from "./lease.ts";
 import { TTL_FLAG, compareFlags, keyArgument, ttlFlag, valueArgument } from "../cli/arguments.ts";
 import type { Call, Command } from "../cli/command.ts";
@@ -73,7 +75,7 @@ function valueCommand({ flags, prepare, ...about }: ValueCommand): Command {
     ...about,
     usage: "KEY [VALUE]",
     hasJson: true,
-    flags: [TTL_FLAG, ...flags],
+    flags: [TTL_FLAG, ...flags, ALLOW_UNLISTED_FLAG],
     literalCount: 2,
     run: async (call) => {
       const key = keyArgument(call);
@@ -81,6 +83,7 @@ function valueCommand({ flags, prepare, ...about }: ValueCommand): Command {
       const ttl = ttlFlag(call);
       const value = await valueArgument(call);
       await using session = await call.connect({ writes: true });
+      await checkListable(call, session, [rootOf(key)]);
       const result = await write(session.client, key, value, { ttl, signal: session.signal });
       call.printer.result(result, call.globals.output);
     },
@@ -95,11 +98,12 @@ function directoryCommand(name: string, summary: string, method: "mkdir" | "setD
     summary,
     example: `kvctl ${name} --ttl 1h /sessions/42`,
     hasJson: true,
-    flags: [TTL_FLAG],
+    flags: [TTL_FLAG, ALLOW_UNLISTED_FLAG],
     run: async (call) => {
       const key = keyArgument(call);
       const ttl = ttlFlag(call);
       await using session = await call.connect({ writes: true });
+      await checkListable(call, session, [rootOf(key)]);
       await session.client.keys[method](key, { ttl, signal: session.signal });
     },
   };

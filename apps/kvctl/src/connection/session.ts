@@ -28,6 +28,9 @@ import { readTlsFiles } from "./tls-files.ts";
 /** Leaves part of the default 5 s total timeout for the write itself. */
 const LEADER_SEARCH_MAX_MS = 3_000;
 
+/** Outlasts an election, and leaves part of the default 5 s total timeout for reporting the failure. */
+const QUORUM_READ_TIMEOUT_MS = 4_000;
+
 /** Bounds the delay that the leader probe adds to a failed command. */
 const LEADER_PROBE_MS = 500;
 
@@ -62,6 +65,8 @@ export interface ConnectOptions {
   readonly limitsDialing?: boolean;
   /** Use the longer timeouts for recursive reads, whose duration grows with the number of keys. */
   readonly lists?: boolean;
+  /** The command makes a linearizable read, which waits for an election unless the user has set --timeout. */
+  readonly needsQuorum?: boolean;
   /** The command writes, so it needs a member that has a leader. */
   readonly writes?: boolean;
   /** The command repeats `connect` during an outage, which then fails until a server has decided the settings. */
@@ -102,6 +107,7 @@ export async function openSession(options: SessionOptions): Promise<Session> {
   const tls = readTlsFiles(globals);
   const transport = new HttpTransport(tls, globals.proxy, limitsDialing || lists ? globals.timeoutMs : 0);
   const { timeoutMs, totalTimeoutMs } = lists ? globals.listing : globals;
+  const awaitsElection = options.needsQuorum === true && globals.listing.timeoutMs !== globals.timeoutMs;
   const { signal, restart } = deadline(totalTimeoutMs);
   const isTimeoutSet = globals.listing.totalTimeoutMs === globals.totalTimeoutMs;
   const sender = globals.isUserOptional ? withOptionalUser(transport, printer) : transport;
@@ -112,14 +118,15 @@ export async function openSession(options: SessionOptions): Promise<Session> {
     new Client({
       endpoints,
       endpointOrder: discovered === null ? "random" : "given", // SRV priority order
-      timeoutMs,
+      timeoutMs: awaitsElection ? QUORUM_READ_TIMEOUT_MS : timeoutMs,
       timeoutCovers: "head", // as in etcdctl, reading the body has no timeout
       rounds: 1, // as in etcdctl, which reports one failure per endpoint
       // Like etcdctl, try the endpoints in turn, each for the full --timeout.
-      probeAfterMs: failsOver ? undefined : 0,
+      probeAfterMs: failsOver || awaitsElection ? undefined : 0,
       // Allow the largest possible string, so that a million keys can be listed or exported.
       responseLimitBytes: constants.MAX_STRING_LENGTH,
       transport: sender,
+      allowUnlistedKeys: true, // kvctl writes its own marks, and checks the user's keys with `checkListable`
       credentials,
       refreshCredentials: credentials?.reread,
       onRequest: (request) => {

@@ -220,7 +220,8 @@ test("export supports --hidden and single keys, and reports a missing key as the
     '{"key":"","dir":true}\n{"key":"/_h","value":"1"}\n{"key":"/x","value":"2"}\n',
   );
   expect((await run("d/x/")).stdout).toBe('{"key":"","value":"2"}\n');
-  expect(await run("/../0/members")).toEqual({
+  expect(await run("/../0/members")).toMatchObject({ exitCode: 1, stdout: "" });
+  expect(await run("/0/members")).toEqual({
     exitCode: 4,
     stdout: "",
     stderr: "Error:  100: Key not found (/0) [3]\n",

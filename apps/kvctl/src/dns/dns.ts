@@ -36,7 +36,13 @@ export async function runDns(call: Call): Promise<void> {
   });
   const onStatus = ({ type }: ViewStatus): void => zone.setConnected(type === "connected");
   using termination = trapTermination();
-  const options = { allowStaleStart: true, onStatus, signal: termination.signal };
+  const options = {
+    hidden: false,
+    preserveBytes: false,
+    allowStaleStart: true,
+    onStatus,
+    signal: termination.signal,
+  };
   await followDirectory(call, directory, options, async (cache, stop) => {
     for (const [key, { value }] of cache.files) zone.update(key.slice(root.length), value);
     cache.onChange(({ key, file }) => zone.update(key.slice(root.length), file?.value ?? null));

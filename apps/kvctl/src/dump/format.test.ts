@@ -29,7 +29,12 @@ test.each([
   ['{"key":"/a","value":"v","valueBase64":"/w=="}', '"value" and "valueBase64" cannot be combined'],
   ["null", "not a JSON object"],
   ['"text"', "not a JSON object"],
-  ['{"key":"a","value":"v"}', '"key" must be empty or begin with a slash'],
+  ['{"key":"a","dir":true}', '"key" must be empty or begin with a slash'],
+  [
+    '{"key":"a","value":"v"}',
+    '"key" must begin with a slash, unless "value" is the base64 of a Consul export',
+  ],
+  ['{"key":"/a","flags":0,"value":"MQ=="}', '"/a" has an empty path component'],
   ['{"value":"v"}', '"key" must be empty or begin with a slash'],
   ['{"key":"/../a","value":"v"}', '"key" must not contain . or .. segments'],
   ['{"key":"/a/.","value":"v"}', '"key" must not contain . or .. segments'],

@@ -8,6 +8,7 @@ import { ExitCode } from "../errors/exit-codes.ts";
 import { bareMessage, isTemporary, nullOnFailure } from "../errors/format-error.ts";
 import { Progress } from "../io/progress.ts";
 import { repeatRead } from "../tree/read-tree.ts";
+import { checkListable } from "../tree/unlisted-keys.ts";
 import { queueWarning } from "./in-order-keys.ts";
 import { parseDump } from "./etcd04.ts";
 import type { Entry } from "./format.ts";
@@ -36,13 +37,16 @@ export async function importEntries(
   return ExitCode.Success;
 }
 
-async function importAtomically(
-  { words, printer, connect }: Call,
-  entries: readonly Entry[],
-): Promise<ExitCode> {
+async function importAtomically(call: Call, entries: readonly Entry[]): Promise<ExitCode> {
+  const { words, printer, connect } = call;
   checkAtomic(entries);
   const root = words[0] ?? "/";
   await using session = await connect({ writes: true });
+  await checkListable(
+    call,
+    session,
+    entries.map(({ key }) => key),
+  );
   const index = await writeAtomically(session.client, entries, { root, signal: session.signal });
   const warning = queueWarning(entries, root, index);
   if (warning !== null) printer.note(warning);
@@ -87,16 +91,24 @@ function readDump(file: string): Uint8Array | null {
 }
 
 async function write(
-  { words, printer, connect }: Call,
+  call: Call,
   entries: readonly Entry[],
   concurrency: number,
   onWritten: (entry: Entry) => void,
 ): Promise<void> {
+  const { words, flags, printer, connect } = call;
   using progress = new Progress(printer);
   let writtenCount = 0;
   const root = words[0] ?? "/";
   await using session = await connect();
   const { client } = session;
+  // An import with --snap has only the hidden keys that --hidden names.
+  if (flags.text("snap") === undefined)
+    await checkListable(
+      call,
+      session,
+      entries.map(({ key }) => key),
+    );
   const { server, error } = entries.length > 1 ? await probeFeatures(client) : {};
   await using marks =
     server?.features.includes("history") === true ? new ImportMarks(client, root, entries) : undefined;

@@ -13,6 +13,7 @@ import { writeAtomically } from "./write-atomic.ts";
 import { isTemporary } from "../errors/format-error.ts";
 import type { TxnCost } from "../tree/batches.ts";
 import { parentOf, trimSlashes } from "../tree/key-path.ts";
+import { V2_READ } from "../tree/read-tree.ts";
 
 /** The server's limits on a transaction, less what a mark needs. */
 const BATCH_LIMITS = { ...TXN_LIMITS, writes: TXN_LIMITS.writes - 1 };
@@ -164,7 +165,7 @@ async function restoreDirectoryTtl(client: Client, path: string, ttl: number): P
   if (path === "") return;
   try {
     // Keep an existing expiration: clients may have changed it, and `gateway to-v2` compares it.
-    const { node } = await client.keys.get(path, { quorum: true });
+    const { node } = await client.keys.get(path, V2_READ);
     if (node.dir && node.expiration === null) await setDirectoryTtl(client, path, ttl);
   } catch (error) {
     // The directory expired and was not recreated.
@@ -186,7 +187,7 @@ async function writeDirectory(client: Client, path: string, ttl: number | null):
 /** Reports whether a directory has a TTL. Returns true if the user lacks read permission. */
 async function mayHaveTtl({ keys }: Client, path: string): Promise<boolean> {
   try {
-    return (await keys.get(path, { quorum: true })).node.expiration !== null;
+    return (await keys.get(path, V2_READ)).node.expiration !== null;
   } catch (error) {
     if (error instanceof EtcdError && error.status === 401) return true;
     throw error;

@@ -4,11 +4,11 @@ export const ExitCode = {
   Success: 0,
   /** A usage error, `get` of a directory, any failure of a member command, or invalid TLS files. */
   Failed: 1,
-  /** No endpoint was reachable during endpoint sync. */
+  /** No endpoint was reachable during endpoint sync, or the cluster was unavailable for a read. */
   NoConnection: 2,
   /** `data`, `export --data-dir`: the files cannot be read. */
   Unreadable: 3,
-  /** The server returned an error, or stopped responding after endpoint sync. */
+  /** The server returned an error, or stopped responding during a write. */
   ServerError: 4,
   /** `cluster-health`: the cluster is unhealthy. `data inspect`, `export --data-dir`: the data is corrupt. */
   Unhealthy: 5,

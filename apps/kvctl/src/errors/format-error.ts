@@ -24,9 +24,10 @@ export function describeFailure(error: unknown, style: FailureStyle, product: Pr
   if (error instanceof KvctlError) return { text: lines(error.message), exitCode: error.exitCode };
   if (style === "members") return { text: lines(bareMessage(error, product)), exitCode: ExitCode.Failed };
   const reasons = attemptsOf(error) === null ? [] : [...reasonsOf(error), ""];
+  const isInvalidKey = error instanceof ClientError && error.code === "E_CONFIG" && error.key !== null;
   return {
     text: lines(`Error:  ${bareMessage(error, product)}`, ...reasons),
-    exitCode: ExitCode.ServerError,
+    exitCode: isInvalidKey ? ExitCode.Failed : ExitCode.ServerError,
   };
 }
 
@@ -96,6 +97,12 @@ function isOutage({ rejection, outcomeUnknown }: EtcdError): boolean {
 /** Reports whether a retry may succeed, by the client's rule. A full store or an exceeded quota is not temporary. */
 export function isTemporary(error: unknown): error is Error {
   return error instanceof KvctlError ? error.code === "E_AWAY" : isRetryable(error);
+}
+
+/** Reports whether a command failed because no member could serve it. */
+export function isUnavailable(error: unknown): boolean {
+  const cause = error instanceof KvctlError && error.cause !== undefined ? error.cause : error;
+  return isDeadline(cause) || isTemporary(cause);
 }
 
 /** Reports whether --total-timeout expired. */

@@ -1,6 +1,6 @@
 // A variable that can load code stops `exec` before it replaces this process, and the error shows what it has read.
 
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { mkdtempSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { systemClock } from "@kv/client";
@@ -26,13 +26,15 @@ afterAll(async () => {
   rmSync(dir, { recursive: true });
 });
 
-test("exec and pull warn only if apply has stored hidden keys", async () => {
-  for (const name of ["app", "plain"])
-    for (const argv of [
-      ["exec", name, "--", "false"],
-      ["pull", name, "--to", join(dir, name)],
-    ])
-      expect((await run(...argv)).stderr.includes("hidden keys in /app/"), argv.join()).toBe(name === "app");
+test("exec warns only if apply has stored hidden keys", async () => {
+  expect((await run("exec", "app", "--", "false")).stderr).toContain("hidden keys in /app/");
+  expect((await run("exec", "plain", "--", "false")).stderr).not.toContain("hidden keys");
+});
+
+test("pull writes hidden keys, but not the mark of apply", async () => {
+  await run("pull", "app", "--to", join(dir, "app"));
+
+  expect(readdirSync(join(dir, "app")).filter((name) => name.startsWith("_"))).toEqual(["_SECRET"]);
 });
 
 test.each([
@@ -41,7 +43,8 @@ test.each([
   ["/app --hidden _SECRET", "/app/LD_PRELOAD would set"],
   ["/app --hidden _SECRET/below", "there is no key _SECRET/below in /app/"],
   ["/app --hidden _SECRET --hidden _TYPO", "there is no key _TYPO in /app/"],
-  ["/app --hidden ../plain", "--hidden needs a key"],
+  ["/app --hidden plain", "--hidden needs a key"],
+  ["/app --hidden ../plain", "must not contain . or .."],
   ["/missing --wait 1h", "Key not found"],
 ])("exec %s", async (line, message) => {
   const { stderr } = await run("exec", ...line.split(" "), "--", "false");

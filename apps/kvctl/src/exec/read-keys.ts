@@ -10,7 +10,7 @@ import { isHidden, isWithin, rootOf } from "../tree/key-path.ts";
 import { hasMoves } from "../tree/moved-key.ts";
 import { readDirectories } from "../tree/read-directories.ts";
 import type { DirectoryState } from "../tree/read-directories.ts";
-import { hasHiddenKeys, hiddenKeysIn } from "../tree/version-key.ts";
+import { hasHiddenKeys } from "../tree/version-key.ts";
 
 /** Even the shortest wait leaves a healthy cluster time to respond. */
 const WAIT_MIN_MS = 1_000;
@@ -54,7 +54,9 @@ async function readOnce(
     throw failure(`--hidden: there is no key ${missing.slice(1)} in ${directories.join(" or ")}`);
   for (const directory of hidden.length === 0 ? directories : [])
     if (await hasHiddenKeys(session.client, directory, { stale: false, signal: session.signal }))
-      call.printer.warn(`${hiddenKeysIn(`in ${directory}`)}; to pass one to the command, use --hidden KEY`);
+      call.printer.warn(
+        `apply has stored hidden keys in ${directory}, whose names start with _; to pass one to the command, use --hidden KEY`,
+      );
   if (keys.every((key) => homeOf(key) === key) || !(await hasMoves(session))) return states;
   return states.map((state) => withOwnNames(state, call.flags.texts("allow-env")));
 }

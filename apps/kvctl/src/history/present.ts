@@ -5,7 +5,7 @@ import type { Node } from "@kv/client";
 import { isCode } from "@kv/client/internal";
 import type { Session } from "../connection/session.ts";
 import { parentsOf } from "../tree/key-path.ts";
-import { readTree } from "../tree/read-tree.ts";
+import { readTree, V2_READ } from "../tree/read-tree.ts";
 
 /** The top of a subtree, as of a linearizable read. */
 export interface Root {
@@ -23,7 +23,7 @@ export async function readRoot({ client, signal }: Session, key: string): Promis
 /** Returns the path of a missing key's ancestor that is a file instead of a directory, if there is one. */
 export async function fileAbove({ client, signal }: Session, key: string): Promise<string | undefined> {
   try {
-    await client.keys.get(key, { signal });
+    await client.keys.get(key, { ...V2_READ, signal });
   } catch (error) {
     // The cause is the file's path, but without the bytes that are not UTF-8.
     if (isCode(error, EtcdErrorCode.NotDirectory)) return parentsOf(key)[parentsOf(error.etcdCause).length];
@@ -43,7 +43,7 @@ export async function readPresent(
   const nodes = new Map(root.node === null ? [] : [[root.key, root.node]]);
   if (root.node?.dir !== true) return { index: root.index, nodes };
   try {
-    const tree = await readTree(client, root.key, { stale: false, signal });
+    const tree = await readTree(client, root.key, { stale: false, hidden: false, signal });
     for (const node of tree.nodes) nodes.set(node.key, node);
     return { index: tree.index, nodes };
   } catch (error) {

@@ -19,6 +19,7 @@ import { trapTermination } from "../process/signals.ts";
 import { parentOf } from "../tree/key-path.ts";
 import { VERSION_KEY } from "../tree/version-key.ts";
 import { fileAbove, readRoot } from "./present.ts";
+import { V2_READ } from "../tree/read-tree.ts";
 
 const IN_ORDER_KEY = /\/\d{20}$/;
 
@@ -201,7 +202,7 @@ export async function probe(session: Session, root: string): Promise<Probe> {
   }
   const found = await probeBelow(session, root);
   if (found.kind === "directory")
-    checkPermanent((await client.keys.find(`${root}/`, { stale: false, signal }))?.node);
+    checkPermanent((await client.keys.find(`${root}/`, { ...V2_READ, signal }))?.node);
   return found;
 }
 

@@ -13,6 +13,7 @@ import { argumentError, failure } from "../errors/kvctl-error.ts";
 import { onOneLine } from "../io/escape.ts";
 import { shellWord } from "../io/shell-quote.ts";
 import { rootOf } from "../tree/key-path.ts";
+import { V2_READ } from "../tree/read-tree.ts";
 
 /** A healthy cluster responds within this time. */
 const RESPONSE_MS = 1_000;
@@ -129,7 +130,7 @@ export class Acquisition implements AsyncDisposable {
   /** Checks the cluster shortly before the timeout, because the recipe retries an outage silently. */
   #probe({ keys }: Client, signal: AbortSignal): void {
     this.#problem = noResponse();
-    keys.get(`${this.#directory}/`, { quorum: true, signal }).then(
+    keys.get(`${this.#directory}/`, { ...V2_READ, signal }).then(
       () => (this.#problem = null),
       (error: unknown) => {
         if (!signal.aborted) this.#problem = isTemporary(error) ? error : null;
@@ -148,12 +149,12 @@ function noResponse(): Error {
 
 /** The recipe takes every key for a contender, so an ordinary permanent key would block the lock forever. */
 async function rejectForeignKeys(client: Client, directory: string, signal: AbortSignal): Promise<void> {
-  const listing = await client.keys.get(`${directory}/`, { signal }).catch(nullOnFailure);
+  const listing = await client.keys.get(`${directory}/`, { ...V2_READ, signal }).catch(nullOnFailure);
   const suspect = listing?.node.nodes?.find(isForeign);
   if (suspect === undefined) return;
   // A v2 read does not show leases, so it decides only if the server or a proxy lacks listings.
   const foreign = await findNode(
-    client.keys.list(`${directory}/`, { values: false, signal }),
+    client.keys.list(`${directory}/`, { hidden: false, values: false, signal }),
     isForeign,
   ).catch((error: unknown) =>
     isTemporary(error) || isCode(error, EtcdErrorCode.KeyNotFound)

@@ -20,6 +20,7 @@ import { holderArguments } from "./arguments.ts";
 import { healthChanges, probeOf } from "./health-check.ts";
 import type { Probe } from "./health-check.ts";
 import { Job } from "./job.ts";
+import { V2_READ } from "../tree/read-tree.ts";
 
 const DEFAULT_TTL_SECONDS = 10;
 /** The time between SIGTERM and SIGKILL if kvctl is killed or fails. It matches `docker stop`. */
@@ -170,7 +171,7 @@ class Registrar implements AsyncDisposable {
   /** Returns the key's value if it is readable and differs from this instance's, and otherwise null. */
   async #otherValue({ keys }: Client, signal: AbortSignal): Promise<string | null> {
     const { key, value } = this.#entry;
-    const found = await keys.find(key, { quorum: true, signal }).catch((error: unknown) => {
+    const found = await keys.find(key, { ...V2_READ, signal }).catch((error: unknown) => {
       // A role may have write permission without read permission.
       if (isCode(error, EtcdErrorCode.Unauthorized)) return null;
       throw error;

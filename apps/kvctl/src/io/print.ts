@@ -1,6 +1,7 @@
 // Formats and prints all of kvctl's output.
 
 import { styleText } from "node:util";
+import { textToBytes } from "@kv/shared/byte-strings";
 import type { KeyResult, Node, SentRequest } from "@kv/client";
 import { escapeControls, unicodeEscape } from "./escape.ts";
 
@@ -83,8 +84,10 @@ export class Printer {
     this.#stdout.outliveReader?.();
   }
 
+  /** Prints a line. Lone surrogates become the bytes that they stand for. */
   line(text: string): void {
-    this.#stdout.write(`${visible(text, this.#stdout)}\n`);
+    if (text.isWellFormed()) this.#stdout.write(`${visible(text, this.#stdout)}\n`);
+    else this.bytes(textToBytes(`${text}\n`));
   }
 
   /** Prints a value as one line of JSON. */
@@ -102,7 +105,7 @@ export class Printer {
   bytes(bytes: Uint8Array): void {
     const { writeBytes, isTerminal } = this.#stdout;
     if (writeBytes !== undefined && isTerminal?.() !== true) writeBytes(bytes);
-    else this.text(visible(bytes.toString(), this.#stdout));
+    else this.text(visible(Buffer.from(bytes).toString(), this.#stdout));
   }
 
   /** Keeps prompts off stdout, for commands whose output is saved and parsed later. */

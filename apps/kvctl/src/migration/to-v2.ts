@@ -33,6 +33,7 @@ import { checkUsers } from "./check-users.ts";
 import { isListable, isListed, KEYS_ROOT, requireV2 } from "./v2-tree.ts";
 import type { V2Reader, V2Tree } from "./v2-tree.ts";
 import { secondsUntil } from "../data/export.ts";
+import { V2_READ } from "../tree/read-tree.ts";
 
 const CONCURRENCY = 10;
 
@@ -302,7 +303,7 @@ async function keepHidden(
 /** Reports whether v2 has a node at `path` or a key above it. Hidden keys can be read by name. */
 async function isTaken({ keys }: Client, path: string): Promise<boolean> {
   try {
-    return (await keys.find(keyOf(path), { quorum: true })) !== null;
+    return (await keys.find(keyOf(path), V2_READ)) !== null;
   } catch (error) {
     if (isCode(error, EtcdErrorCode.NotDirectory)) return true;
     throw error;

@@ -32,6 +32,7 @@ import { IncrementalCopy } from "./incremental-copy.ts";
 import { isAuthEnabled, isAuthOn } from "./auth-state.ts";
 import { isListed, KEYS_ROOT, listingReader } from "./v2-tree.ts";
 import type { V2Reader, V2Tree } from "./v2-tree.ts";
+import { V2_READ } from "../tree/read-tree.ts";
 
 const NO_GATEWAY =
   "no running gateway serves these keys: if your gateways use --gateway-prefix, pass the same value as --prefix";
@@ -84,7 +85,7 @@ async function confirmOverwrite(call: Call, { v2, v3 }: Connections): Promise<vo
 async function checkTargetV2Empty(own: Client): Promise<void> {
   if (!(await isAuthOn(own))) {
     if ((await listingReader(own).index()) === 0) return; // the target has no v2 API
-    const { node } = await own.keys.get("/", { quorum: true });
+    const { node } = await own.keys.get("/", V2_READ);
     if ((node.nodes ?? []).length === 0) return;
   }
   throw failure(

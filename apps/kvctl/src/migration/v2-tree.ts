@@ -11,6 +11,7 @@ import { KvctlError, failure } from "../errors/kvctl-error.ts";
 import { ExitCode } from "../errors/exit-codes.ts";
 import { isHidden } from "../tree/key-path.ts";
 import { walk } from "../tree/walk.ts";
+import { V2_READ } from "../tree/read-tree.ts";
 
 /** The store paths of client keys, and of users and roles. */
 export const KEYS_ROOT = "/1";
@@ -52,7 +53,7 @@ export function listingReader(client: Client): V2Reader {
     index: async () => (await indexOf(client)) ?? 0,
     read: async () => {
       await requireV2(client, "start etcd with --enable-v2, or use --data-dir");
-      const { node, etcdIndex } = await client.keys.get("/", { recursive: true, quorum: true });
+      const { node, etcdIndex } = await client.keys.get("/", { ...V2_READ, recursive: true });
       const nodes = Array.from(walk(node), v2NodeOf).slice(1);
       return { index: etcdIndex, nodes: new Map(nodes.map((one) => [one.path, one])) };
     },
@@ -125,7 +126,7 @@ export function isListable(path: string): boolean {
 /** Returns the v2 index, or null if there is no v2 API. The quorum read also appends a WAL entry. */
 async function indexOf(client: Client): Promise<number | null> {
   try {
-    return (await client.keys.get("/", { quorum: true })).etcdIndex;
+    return (await client.keys.get("/", V2_READ)).etcdIndex;
   } catch (error) {
     const isResponse =
       error instanceof EtcdError || (error instanceof ClientError && error.code === "E_BAD_RESPONSE");

@@ -62,13 +62,13 @@ function failRenames(code: string, isFailing: (to: string) => boolean): void {
   });
 }
 
-test("writes exact bytes to private files, omits hidden keys, and applies --mode", async () => {
+test("writes exact bytes to private files, includes hidden keys, and applies --mode", async () => {
   const keys = { "tls/key": Uint8Array.from({ length: 256 }, (_, n) => n), empty: "", _hidden: "h" };
   const modes = (): number[] => ["tls", "tls/key"].map((name) => fs.statSync(at(name)).mode & 0o777);
 
   expect(await pull(keys)).toMatchObject({ exitCode: 0 });
   expect(fs.readFileSync(at("tls/key"))).toStrictEqual(Buffer.from(keys["tls/key"]));
-  expect([names(), modes()]).toStrictEqual(["empty tls tls/key", [0o700, 0o600]]);
+  expect([names(), modes()]).toStrictEqual(["_hidden empty tls tls/key", [0o700, 0o600]]);
   await pull(keys, "--mode=0660");
   expect(modes()).toStrictEqual([0o700, 0o660]);
   fs.rmSync(at("tls"), { recursive: true });

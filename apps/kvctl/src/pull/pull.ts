@@ -2,7 +2,6 @@
 // back the files, which serve the program in the meantime.
 
 import { EtcdErrorCode, systemClock } from "@kv/client";
-import type { Client } from "@kv/client";
 import { isCode } from "@kv/client/internal";
 import { messageOf } from "@kv/shared/error-message";
 import { textToBytes } from "@kv/store";
@@ -27,7 +26,6 @@ import { Folder } from "./folder.ts";
 import type { Hook } from "./folder.ts";
 import { MANIFEST_NAME } from "./manifest.ts";
 import { parseOwner } from "./permissions.ts";
-import { hasHiddenKeys, hiddenKeysIn } from "../tree/version-key.ts";
 
 const DEFAULT_COMMAND_TIMEOUT_MS = 30_000;
 
@@ -81,13 +79,12 @@ export async function runPull(call: Call): Promise<ExitCode> {
 async function pullOnce(pull: Pull): Promise<void> {
   const { call, directory, folder, signal } = pull;
   await using session = await untilAborted(call.connect({ lists: true }), signal);
-  const [state] = await untilAborted(readDirectories(session, [directory]), signal).catch(
+  const [state] = await untilAborted(readDirectories(session, [directory], "all"), signal).catch(
     (error: unknown) => {
       if (!isCode(error, EtcdErrorCode.KeyNotFound)) throw error;
       return [{ files: new Map<string, string>(), etcdIndex: error.index ?? 0 }];
     },
   );
-  await untilAborted(warnAboutHiddenKeys(pull, session.client), signal);
   // With neither keys nor files, the program has no configuration. The directory is probably misspelled.
   if (
     state?.files.size === 0 &&
@@ -112,16 +109,13 @@ async function watch(pull: Pull): Promise<void> {
   };
   // A reload that an earlier run has left does not depend on the cluster.
   await succeeds(() => folder.maybeReload());
-  let hasWarned = Promise.resolve(false);
   const follow = (preserveBytes: boolean): Promise<void> =>
-    followDirectory(call, directory, { preserveBytes, signal }, (cache, stop, client) => {
+    followDirectory(call, directory, { preserveBytes, signal }, (cache, stop) => {
       const copy = (): DirectoryState => ({
         files: new Map(Array.from(cache.files, ([key, { value }]) => [relativeKey(directory, key), value])),
         etcdIndex: cache.etcdIndex,
       });
       const attempt = async (): Promise<boolean> => {
-        // Do not await the probe, so that an outage cannot delay the update.
-        hasWarned = hasWarned.then((done) => done || warnAboutHiddenKeys(pull, client));
         const isUpdated = await succeeds(() => {
           if (!preserveBytes)
             checkExactBytes(Array.from(cache.files, ([key, { value }]) => ({ key, value })));
@@ -156,12 +150,6 @@ async function update(
     call.printer.note(
       `pulled index ${etcdIndex}: ${plan.writes.size} written, ${plan.deletions.length} deleted`,
     );
-}
-
-async function warnAboutHiddenKeys({ call, directory }: Pull, client: Client): Promise<boolean> {
-  if (!(await hasHiddenKeys(client, directory, { stale: false, signal: undefined }))) return false;
-  call.printer.warn(`${hiddenKeysIn(`in ${directory}`)}; to pull them, rename them`);
-  return true;
 }
 
 function hookOf({ flags }: Call, flag: "check-cmd" | "reload-cmd", stop: AbortSignal): Hook | null {

@@ -1,7 +1,7 @@
 // Keeps a cache of a directory for a command that runs as a service, and logs outages.
 
 import { Cache } from "@kv/client";
-import type { CacheOptions, Client, ViewStatus } from "@kv/client";
+import type { CacheOptions, ViewStatus } from "@kv/client";
 import { withDeniedDirectory } from "../errors/format-error.ts";
 import type { Call } from "../cli/command.ts";
 import { failureLine, retryOutages, untilAborted } from "../connection/outage.ts";
@@ -19,7 +19,7 @@ export async function followDirectory(
   call: Call,
   directory: string,
   options: CacheOptions & { readonly signal: AbortSignal },
-  use: (cache: Cache, stop: AbortSignal, client: Client) => Promise<void>,
+  use: (cache: Cache, stop: AbortSignal) => Promise<void>,
 ): Promise<void> {
   const { signal } = options;
   let hasConnected = false;
@@ -44,7 +44,7 @@ export async function followDirectory(
     const connecting = retryOutages(() => call.connect({ failsOver: true, waits: true }), signal, onOutage);
     await using session = await untilAborted(connecting, signal);
     await using cache = await Cache.open(session.client, directory, { ...options, onStatus });
-    await use(cache, AbortSignal.any([signal, cache.stopped]), session.client);
+    await use(cache, AbortSignal.any([signal, cache.stopped]));
     cache.stopped.throwIfAborted();
   } catch (error) {
     if (!signal.aborted || error !== signal.reason) throw withDeniedDirectory(error, directory, "read");

@@ -1,11 +1,11 @@
 // Key paths. A root is a clean key without a trailing slash, and "" is the top directory. A relative key starts with
 // a slash, or is "" for the root itself, so `root + key` is always the absolute key.
 
-import { posix } from "node:path";
+import { cleanKey } from "@kv/client/internal";
 
-/** Cleans a key as the server does, and returns it as a root. */
+/** Returns a key as a root. @throws {ClientError} E_CONFIG if it contains `.` or `..` */
 export function rootOf(key: string): string {
-  return posix.join("/", key, "/").slice(0, -1);
+  return cleanKey(key);
 }
 
 /** Removes trailing slashes, and leaves the rest as the user typed it. */
@@ -38,7 +38,7 @@ export function commonPath(keys: readonly string[]): string {
   return path;
 }
 
-/** Reports whether listings omit a relative key. */
+/** Reports whether a relative key has a name that starts with `_`. */
 export function isHidden(key: string): boolean {
   return key.includes("/_");
 }

@@ -53,7 +53,7 @@ export async function locate(
 async function isLock({ client, signal }: Connection, path: string): Promise<boolean> {
   let isEmpty = true;
   try {
-    for await (const node of client.keys.list(path, { stale: false, signal })) {
+    for await (const node of client.keys.list(path, { hidden: false, stale: false, signal })) {
       if (!isV3LockKey(node.key, node)) return node.key === path || node.key === valuePathIn(path);
       isEmpty = false;
     }

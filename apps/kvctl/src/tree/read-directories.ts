@@ -46,19 +46,20 @@ export function relativeKey(directory: string, key: string): string {
 }
 
 /**
- * `hidden` has the relative keys of hidden files or directories to include from each directory that has them.
+ * `hidden` is "all", or the relative keys of the hidden files or directories to include from each directory.
  *
  * @throws {EtcdError} 100 if a directory does not exist
  */
 export async function readDirectories(
   session: Pick<Session, "client" | "signal">,
   directories: readonly string[],
-  hidden: readonly string[] = [],
+  hidden: "all" | readonly string[] = [],
 ): Promise<readonly DirectoryState[]> {
   for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
     const groups = await Promise.all(
       directories.map(async (directory) => {
         try {
+          if (hidden === "all") return { directory, parts: [await read(session, directory, true)] };
           const named = hidden.map((key) => readIfPresent(session, rootOf(directory) + key));
           return { directory, parts: await Promise.all([read(session, directory), ...named]) };
         } catch (error) {
@@ -83,15 +84,19 @@ export async function readDirectories(
   throw failure("the directories change too often to be read at one index");
 }
 
-async function read(session: Pick<Session, "client" | "signal">, directory: string): Promise<Read> {
+async function read(
+  session: Pick<Session, "client" | "signal">,
+  directory: string,
+  hidden = false,
+): Promise<Read> {
   const { client, signal } = session;
-  const options = { stale: false, signal };
+  const options = { stale: false, hidden, signal };
   // Leases do not matter here, so the v2 API will do if its bytes are exact.
   const tree = await readTree(client, directory, { ...options, onBlocked: () => undefined });
   const nodes = tree.nodes.filter(({ dir }) => !dir);
   if (!tree.isExact) checkExactBytes(nodes);
   const isUnchanged = async (): Promise<boolean> => {
-    if (!tree.isExact) return isDeepStrictEqual(nodes, (await read(session, directory)).nodes);
+    if (!tree.isExact) return isDeepStrictEqual(nodes, (await read(session, directory, hidden)).nodes);
     const probe = { ...options, recursive: true, unchangedSince: tree.index, limit: 1, values: false };
     try {
       for await (const _ of client.keys.list(directory, probe));

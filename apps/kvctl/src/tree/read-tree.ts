@@ -10,11 +10,14 @@ import { walk } from "./walk.ts";
 /** The character that the v2 API returns in place of non-UTF-8 bytes. */
 export const REPLACEMENT_CHARACTER = "\ufffd";
 
+/** The options with which `keys.get` returns the response of the v2 API as it is. */
+export const V2_READ = { hidden: false, preserveBytes: false } as const;
+
 /** Enough attempts to survive one broken connection and one failed backend of a proxy. */
 const ATTEMPTS_MAX = 3;
 
 export interface KeyTree {
-  /** The file, or the directory's descendants without the hidden ones, depth first and sorted. */
+  /** The file, or the directory's descendants, depth first and sorted. */
   readonly nodes: readonly Node[];
   /** The store index of `nodes`. */
   readonly index: number;
@@ -28,11 +31,8 @@ export interface ReadTreeOptions {
   readonly signal: AbortSignal | undefined;
   /** Whether `nodes` starts with the directory itself, which may be older than `index`. Default: false. */
   readonly withRoot?: boolean;
-  /**
-   * Whether to list only if the v2 API may have replaced bytes. It saves about a fifth of the CPU time for 50,000 keys.
-   * Default: false.
-   */
-  readonly ignoresLeases?: boolean;
+  /** Whether to include the names that start with `_`, if the server lists them. Default: true. */
+  readonly hidden?: boolean;
   /** Called after the v2 API was used because a proxy blocks /kv/. Default: the proxy's error is thrown. */
   readonly onBlocked?: (error: Error) => void;
 }
@@ -43,9 +43,7 @@ export interface ReadTreeOptions {
  * @throws any error of the client
  */
 export async function readTree(client: Client, key: string, options: ReadTreeOptions): Promise<KeyTree> {
-  const { signal, ignoresLeases = false, onBlocked } = options;
-  const early = ignoresLeases ? await readV2(client, key, options) : null;
-  if (early?.nodes.some(mayBeInexact) === false) return early;
+  const { signal, onBlocked } = options;
   let blocked: Error | null = null;
   let hasResponded = false;
   const readListing = async (): Promise<KeyTree | null> => {
@@ -63,7 +61,7 @@ export async function readTree(client: Client, key: string, options: ReadTreeOpt
       throw error;
     blocked = error;
   }
-  const tree = early ?? (await readV2(client, key, options));
+  const tree = await readV2(client, key, options);
   if (isRetryable(blocked) && (await hasListings(client, signal).catch(() => false)))
     return list(client, key, options);
   if (blocked !== null) onBlocked?.(blocked);
@@ -101,7 +99,13 @@ async function readV2(
   key: string,
   { stale, signal, withRoot }: ReadTreeOptions,
 ): Promise<KeyTree> {
-  const { node, etcdIndex } = await client.keys.get(key, { recursive: true, sorted: true, stale, signal });
+  const { node, etcdIndex } = await client.keys.get(key, {
+    ...V2_READ,
+    recursive: true,
+    sorted: true,
+    stale,
+    signal,
+  });
   return {
     nodes: [...walk(node)].slice(node.dir && withRoot !== true ? 1 : 0),
     index: etcdIndex,
@@ -110,11 +114,11 @@ async function readV2(
 }
 
 async function list(client: Client, key: string, options: ReadTreeOptions): Promise<KeyTree> {
-  const { stale, signal, withRoot = false } = options;
+  const { stale, hidden, signal, withRoot = false } = options;
   // A listing has a file itself, but omits a directory.
   const [root] = withRoot ? await client.keys.getMany([key], { stale, signal }) : [];
   const nodes = root?.dir === true ? [root] : [];
-  const listing = client.keys.list(key, { recursive: true, stale, signal });
+  const listing = client.keys.list(key, { recursive: true, hidden, stale, signal });
   for await (const node of listing) nodes.push(node);
   if (root === null) throw failure(`${key} was created while it was read; run the command again`);
   return { nodes, index: listing.index, isExact: true };

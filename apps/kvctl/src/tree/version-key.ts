@@ -1,4 +1,4 @@
-// The hidden key that `apply` keeps in a directory. It is the only sign of other hidden keys, which no listing returns.
+// The hidden key that `apply` keeps in a directory. It also records whether a run has stored other hidden keys.
 
 import type { Client } from "@kv/client";
 import { VERSION_KEY } from "@kv/server/internal/history";
@@ -30,9 +30,4 @@ export async function hasHiddenKeys(
 ): Promise<boolean> {
   const version = await client.keys.find(rootOf(directory) + VERSION_KEY, options).catch(nullOnFailure);
   return showsHiddenKeys(version?.node.value);
-}
-
-/** Returns the start of a warning, to which the command adds what the user can do. */
-export function hiddenKeysIn(place: string): string {
-  return `apply has stored hidden keys ${place}, whose names start with _`;
 }

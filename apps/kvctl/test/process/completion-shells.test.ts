@@ -40,7 +40,7 @@ const CASES: readonly Completed[] = [
   [["--endpoints", "get", "ls", "--rec"], ["--recursive"]],
   [
     ["--no-sync", "-o", "json", "ls", "-"],
-    ["--sort", "--recursive", "-p", "-q", "-r", "--quorum", "--limit", "--after", "--help", "-h"],
+    ["--sort", "--recursive", "-p", "-q", "-r", "--stale", "--quorum", "--limit", "--after", "--help", "-h"],
   ],
   [
     ["role", "grant", "reader", "--read"],

@@ -73,13 +73,12 @@ test.concurrent("they wait for kv, outlast it, and exit if it rejects their user
     );
   const waiting = exec("--wait=1h", "--hidden=_TOKEN");
   for (const kvctl of [...processes, waiting]) await kvctl.logged(/retrying/);
-  expect(await exec("--wait=1s").exit()).toMatchObject({ code: 4 });
+  expect(await exec("--wait=1s").exit()).toMatchObject({ code: 2 });
   await expect(resolve()).rejects.toMatchObject({ code: "ESERVFAIL" });
 
   relay.heal();
   await untilShown("10.0.0.1");
   expect(await outputOf(waiting)).toBe("10.0.0.1:80\nt\n");
-  await processes[1]?.logged(/hidden keys/);
   relay.cut();
   for (const kvctl of processes) await kvctl.logged(/connected.*retrying/s);
   await untilShown("10.0.0.1");

@@ -31,6 +31,17 @@ const DEVIATIONS: Readonly<Record<string, string>> = {
   "watch/exec-watch after-index off by one": "--after-index N starts with N+1, as in watch; no event is lost",
 };
 
+/** Defaults of etcdctl that kvctl has changed, listed in the same document. */
+const CHANGED_DEFAULTS: Readonly<Record<string, string>> = {
+  "cluster/get without quorum": "reads are linearizable, so get needs --stale",
+  "usage/debug ls recursive": "ls also requests /kv/, to list hidden keys",
+};
+
+/** Like `CHANGED_DEFAULTS`, for what only kvd can do. */
+const CHANGED_ON_KVD: Readonly<Record<string, string>> = {
+  "read/ls hidden not shown": "ls lists names that start with _",
+};
+
 /** Cases in which etcd 3.4 responds differently from the recorded 2.3.8. */
 const WORDED_BY_ETCD: Readonly<Record<string, string>> = {
   "members/add existing peer URL": "the server says membership: peerURL exists",
@@ -61,7 +72,7 @@ test("loads all recorded cases", () => {
   expect(cases).toHaveLength(233);
 });
 
-test("each deliberate difference is a recorded quirk and named in docs/reference/etcd2-differences.md", async () => {
+test("each deviation is a recorded quirk, and each difference is named in docs/reference/etcd2-differences.md", async () => {
   const quirks = cases.filter((recorded) => recorded.class === "quirk").map((recorded) => recorded.name);
   const document = await readFile(
     new URL("../../../../docs/reference/etcd2-differences.md", import.meta.url),
@@ -69,11 +80,16 @@ test("each deliberate difference is a recorded quirk and named in docs/reference
   );
 
   expect(quirks).toEqual(expect.arrayContaining(Object.keys(DEVIATIONS)));
-  expect(Object.keys(DEVIATIONS).filter((name) => !document.includes(`\`${name}\``))).toEqual([]);
+  const listed = Object.keys({ ...DEVIATIONS, ...CHANGED_DEFAULTS, ...CHANGED_ON_KVD });
+  expect(listed.filter((name) => !document.includes(`\`${name}\``))).toEqual([]);
 });
 
 describe.each(servers.map((server) => ({ ...server, mine: casesFor(server) })))("against $kind", (server) => {
-  const different = server.kind === "etcd" ? { ...DEVIATIONS, ...WORDED_BY_ETCD } : DEVIATIONS;
+  const different = {
+    ...DEVIATIONS,
+    ...CHANGED_DEFAULTS,
+    ...(server.kind === "etcd" ? WORDED_BY_ETCD : CHANGED_ON_KVD),
+  };
   let directory = "";
   let members: readonly Member[] = [];
   let options: ReplayOptions;

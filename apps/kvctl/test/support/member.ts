@@ -65,7 +65,7 @@ export class TestMember {
       const isBlocked = this.blocked.some((route) => request.path.startsWith(`/kv/${route}`));
       return isBlocked ? { status: 404, headers: [], body: "not found" } : handler(request);
     }, address);
-    this.client = new Client({ endpoints: [listener.url] });
+    this.client = new Client({ endpoints: [listener.url], allowUnlistedKeys: true });
     this.#stop = async () => {
       await this.client.close();
       await listener.close();

@@ -81,7 +81,7 @@ export async function readPast(
 
 /** Returns the entries for `export --at` and `export --backup`. */
 export async function exportPast(call: Call): Promise<readonly Entry[]> {
-  for (const name of ["before", "without-log", "quorum"])
+  for (const name of ["before", "without-log", "quorum", "stale"])
     if (call.flags.has(name)) throw argumentError(`--${name} cannot be used with --at or --backup`);
   const { entries, index } = await readPast(call, "at");
   if (entries.length === 0)
