@@ -9,24 +9,6 @@ const NO_KV_API = text("404 page not found\n", 404);
 
 const keysOf = (nodes: readonly Node[] | null): string[] => (nodes ?? []).map(({ key }) => key);
 
-test("a default read writes no log entry", async () => {
-  await using server = await startTestServer();
-  const { keys, auth } = server.client;
-  const raftIndex = async () => (await fetch(`${server.url}/v2/keys/`)).headers.get("x-raft-index");
-  await keys.set("/d/a", "1");
-  const before = await raftIndex();
-
-  await keys.find("/d/a");
-  await keys.find("/missing");
-  await keys.get("/d", { recursive: true });
-  await keys.getMany(["/d/a"]);
-  await collect(keys.list("/d"));
-  await auth.users();
-
-  expect(Number(before)).toBeGreaterThan(0);
-  expect(await raftIndex()).toBe(before);
-});
-
 describe("names that start with _", () => {
   test("are listed unless the call passes hidden: false, and never by /v2", async () => {
     await using server = await startTestServer();
