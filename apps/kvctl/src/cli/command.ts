@@ -30,6 +30,8 @@ export interface Command {
   readonly takesFiles?: true;
   /** The position of the argument that names a program, if the `--` before it is optional. */
   readonly programAt?: number;
+  /** Whether the command only reads keys, and so exits with 2 in an outage. */
+  readonly isRead?: true;
   /** Whether a program follows `--`. `words` then includes the `--`. */
   readonly takesProgram?: true;
   /** Runs the command. Without an exit code, it succeeds. Thrown errors are formatted by format-error.ts. */

@@ -5,6 +5,8 @@ import type { Client, KeyResult, Value, WriteOptions } from "@kv/client";
 import { argumentError } from "../errors/kvctl-error.ts";
 import type { Flag } from "../flags/flags.ts";
 import { writeKey } from "../tree/moved-key.ts";
+import { rootOf } from "../tree/key-path.ts";
+import { ALLOW_UNLISTED_FLAG, checkListable } from "../tree/unlisted-keys.ts";
 import { checkLeaseId, setWithLease } from "./lease.ts";
 import { TTL_FLAG, compareFlags, keyArgument, ttlFlag, valueArgument } from "../cli/arguments.ts";
 import type { Call, Command } from "../cli/command.ts";
@@ -92,13 +94,14 @@ function valueCommand({ flags, prepare, ...about }: ValueCommand): Command {
     ...about,
     usage: "KEY [VALUE]",
     hasJson: true,
-    flags: [TTL_FLAG, ...flags],
+    flags: [TTL_FLAG, ...flags, ALLOW_UNLISTED_FLAG],
     run: async (call) => {
       const key = keyArgument(call);
       const write = prepare(call);
       const ttl = ttlFlag(call);
       const value = await valueArgument(call);
       await using session = await call.connect({ writes: true });
+      await checkListable(call, session, [rootOf(key)]);
       const result = await write(session.client, key, value, { ttl, signal: session.signal }).catch(
         explainExpiry,
       );
@@ -131,13 +134,14 @@ function directoryCommand(name: string, summary: string, method: "mkdir" | "setD
     summary,
     example: `kvctl ${name} --ttl 1h /sessions/42`,
     hasJson: true,
-    flags: [TTL_FLAG],
+    flags: [TTL_FLAG, ALLOW_UNLISTED_FLAG],
     run: async (call) => {
       const key = keyArgument(call);
       const ttl = ttlFlag(call);
       if (method === "updateDir" && ttl === undefined)
         throw argumentError("--ttl required; 0 removes the directory's TTL");
       await using session = await call.connect({ writes: true });
+      await checkListable(call, session, [rootOf(key)]);
       await session.client.keys[method](key, { ttl: ttl ?? null, signal: session.signal });
     },
   };
