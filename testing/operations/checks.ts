@@ -20,10 +20,10 @@ const REJECTED_HANDSHAKE = /^(ECONNRESET|EPIPE|ERR_SSL_\w+_ALERT_\w+)$/;
 /** The checks by their guarantee, in the order in which they run. */
 export const CHECKS: Readonly<Record<string, (run: Run) => Promise<void> | void>> = {
   "the members form one cluster": checkMembers,
+  "every successful call of the mix took effect": checkMix,
   "a write on each member is read on the others": checkReplication,
   "the applications write, watch and hand over their locks": stopApplications,
   "every member has every acknowledged write": checkWrites,
-  "every successful call of the mix took effect": checkMix,
   "a watch delivers every write once and in order": (run) =>
     [run.go, run.kv].forEach((one) => checkEvents(run, one)),
   "a lock never has two holders": (run) => [run.go, run.kv].forEach(checkLock),
