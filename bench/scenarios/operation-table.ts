@@ -1,6 +1,7 @@
 // Runs the table of operations on kv and on etcd, and reports what each application noticed.
 //
 //   pnpm bench operations [--only NAME,...] [--megabytes 1,10,100] [--servers kv,etcd] [--rounds 1] [--ttl 10]
+//                         [--clients 9]
 
 import process from "node:process";
 import { parseArgs } from "node:util";
@@ -14,9 +15,6 @@ import { markdown } from "../report/table.ts";
 
 const SERVERS: readonly Server[] = ["kv", "etcd"];
 
-/** Go's client picks a member at random, so this many make it likely that each member renews a session. */
-const CONTENDERS = 9;
-
 /** An outage lasts this much longer than a TTL, so that a session that is not renewed expires. */
 const OUTAGE_MARGIN_MS = 3_000;
 
@@ -27,12 +25,15 @@ const { values: options } = parseArgs({
     megabytes: { type: "string", default: "1" },
     servers: { type: "string", default: SERVERS.join(",") },
     rounds: { type: "string", default: "1" },
+    // Go's client picks a member at random, so this many make it likely that each member renews a session.
+    clients: { type: "string", default: "9" },
     ttl: { type: "string", default: "10" },
   },
 });
 const names = split(options.only).map((name) => oneOf(NAMES, name));
 const servers = split(options.servers).map((name) => oneOf(SERVERS, name));
 const [rounds, ttlSeconds] = [positiveNumber(options.rounds), positiveNumber(options.ttl)];
+const contenders = positiveNumber(options.clients);
 if (ETCD_35 === "")
   throw new Error("set KV_NEWER_ETCD to the path of etcd 3.5, next to its etcdctl and etcdutl");
 
@@ -55,7 +56,7 @@ async function measure(row: Row, megabytes: number): Promise<string[][]> {
   for (let round = 1; round <= rounds; round++) {
     for (const server of orderOf(applicable, round)) {
       console.error(`[${process.uptime().toFixed(0)} s] ${row.name} on ${server} with ${megabytes} MB`);
-      const load = { contenders: CONTENDERS, ttlSeconds, outageMs: ttlSeconds * 1_000 + OUTAGE_MARGIN_MS };
+      const load = { contenders, ttlSeconds, outageMs: ttlSeconds * 1_000 + OUTAGE_MARGIN_MS };
       const { violations, impacts, logs } = await runRow(row, { server, megabytes, ...load });
       if (violations.length > 0) {
         console.error([logs, ...violations.map((violation) => `FAILED: ${violation}`)].join("\n"));

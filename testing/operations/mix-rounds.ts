@@ -30,6 +30,9 @@ export type MixClient = Readonly<Record<CallName, (round: string) => Promise<boo
 /** The pause between a client's calls. It is short, so that a fault is likely to hit a call in flight. */
 const PAUSE_MS = 20;
 
+/** A call that takes longer counts as failed. etcd3 has no deadline, and some of its calls never return. */
+const CALL_LIMIT_MS = 30_000;
+
 /** Runs rounds on several clients until SIGTERM. */
 export async function runRounds(connect: (settings: MixSettings) => MixClient): Promise<void> {
   const settings: MixSettings = JSON.parse(process.argv[2] ?? "");
@@ -55,13 +58,19 @@ async function runRound(client: MixClient, round: string): Promise<void> {
   for (const call of CALLS) {
     await delay(PAUSE_MS);
     try {
-      const isApplied = await client[call](round);
+      const isApplied = await withinLimit(client[call](round));
       report({ round, call, endMs: Date.now(), result: isApplied ? "applied" : "conflict" });
     } catch (error) {
       report({ round, call, endMs: Date.now(), result: "failed", error: String(error) });
       return;
     }
   }
+}
+
+async function withinLimit(call: Promise<boolean>): Promise<boolean> {
+  const limit = Promise.withResolvers<never>();
+  using _ = setTimeout(() => limit.reject(new Error(`no result after ${CALL_LIMIT_MS} ms`)), CALL_LIMIT_MS);
+  return await Promise.race([call, limit.promise]);
 }
 
 function report(line: CallReport): void {

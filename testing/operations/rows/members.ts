@@ -157,11 +157,12 @@ export async function restartMembers(run: Run): Promise<void> {
 
 /** Cuts a member off from its peers until it has lost its leader and the outage is over. */
 async function partition(run: Run, member: Member): Promise<void> {
-  const heal = run.cutOff(member);
+  // Also after a failure, because the relays cannot identify the connections of a process that has been killed.
+  using stack = new DisposableStack();
+  stack.defer(run.cutOff(member));
   const status = () => run.etcdctl(member, "endpoint", "status", "--write-out=fields");
   await until("the loss of the leader", async () => /"Leader" : 0\n/.exec(await status()), PROGRESS);
   await run.endureOutage();
-  heal();
 }
 
 /** Returns a member that is not the leader. */
