@@ -49,6 +49,10 @@ export class Mix implements AsyncDisposable {
     this.#process = new ServerProcess([JSON.stringify(settings)], { command });
   }
 
+  get isRunning(): boolean {
+    return !this.#isStopped;
+  }
+
   /** The calls that have succeeded so far, in order. */
   get applied(): readonly CallReport[] {
     return this.#parse().filter(({ result }) => result === "applied");

@@ -208,7 +208,7 @@ export class Run implements AsyncDisposable {
   /** Waits until every application has written more keys. */
   async progress(): Promise<void> {
     // etcd3 has no default deadline, so all of its clients may wait for a failed member until the row repairs it.
-    const mix = this.options.server === "kv" ? this.#mix : null;
+    const mix = this.options.server === "kv" && this.#mix?.isRunning === true ? this.#mix : null;
     await Promise.all([...this.applications, mix].map(async (program) => program?.progress()));
   }
 

@@ -122,20 +122,21 @@ test.for([false, true])(
   },
 );
 
+async function restartForLevel4(member: Member): Promise<void> {
+  await member.process.kill("SIGTERM");
+  await member.spawn(["--feature-level=4"], serverCommand()).logged(IS_PUBLISHED);
+}
+
 test("level 4 waits for the last member of the previous release, which then cannot open the data", async () => {
   const command = [process.execPath, released] as const;
   await using cluster = await startCluster(2, { flagsOf: () => FLAGS, command });
   const [first, second] = cluster.members as [Member, Member];
-  const upgrade = async (member: Member): Promise<void> => {
-    await member.process.kill("SIGTERM");
-    await member.spawn(["--feature-level=4"], serverCommand()).logged(IS_PUBLISHED);
-  };
   await reaches(3, first, second);
 
-  await upgrade(first);
+  await restartForLevel4(first);
   await first.process.logged(new RegExp(`upgrade-blocked.*member ${second.name} .* runs an older kvd`));
   await reaches(3, first, second);
-  await upgrade(second);
+  await restartForLevel4(second);
   await reaches(4, first, second);
 
   await second.process.kill("SIGTERM");
