@@ -87,6 +87,7 @@ const LANES = [
       { name: "member-mutations", weight: 10, command: members("test:mutations") },
       { name: "member-simulator", weight: 13, command: members(`sim ${seeds(20_000)}`) },
       { name: "sick-member-simulator", weight: 6, command: members(`sim --sick ${seeds(2_000)}`) },
+      { name: "retry-simulator", weight: 4, command: members(`sim --retries ${seeds(5_000)}`) },
       { name: "operator-simulator", weight: 4, command: members(`sim --operator ${seeds(2_000)}`) },
       { name: "upgrade-simulator", weight: 4, command: members(`sim --upgrade ${seeds(2_000)}`) },
       { name: "takeover-simulator", weight: 4, command: members(`sim --takeover ${seeds(1_000)}`) },

@@ -168,6 +168,39 @@ export const UPGRADE_COVERED = [
   "statesCompared",
 ] as const;
 
+/** The counters of a simulation of repeated writes. */
+export const RETRY_COVERED = [
+  "callReturned",
+  "outcomeUnknown",
+  "requestLost",
+  "responseLost",
+  "outcomeRepeated",
+  // A copy arrives after its session has ended, or after its client has moved on.
+  "copyRejectedAfterEviction",
+  "copyRejectedAfterLaterWrite",
+  // Two copies are in flight together.
+  "copiesRaced",
+  // A quota or a revocation would reject the copy of an applied write.
+  "repeatedDespiteRestriction",
+  // An ID is reused.
+  "otherUserDenied",
+  "otherRequestDenied",
+  // An outcome has too many bytes of values.
+  "outcomeAbridged",
+  // A snapshot contains the sessions, and a recovered cluster does not.
+  "repeatedFromSnapshot",
+  "copyRejectedAfterRecovery",
+  "restoredAll",
+  "forced",
+  "statesCompared",
+  // A member has lost power after it applied a write, and before its fsync.
+  "repeatedAfterReplay",
+  // The ID has no effect, because of the feature level or a proxy.
+  "writeWithoutIdAtLevel3",
+  "sessionAfterRise",
+  "writeIdDropped",
+] as const;
+
 /** The additional counters of a simulation with applications. */
 export const CLIENT_COVERED = [
   "badGateway",
@@ -201,6 +234,7 @@ export type Covered = (
   | typeof SICK_COVERED
   | typeof OPERATOR_COVERED
   | typeof UPGRADE_COVERED
+  | typeof RETRY_COVERED
   | typeof CLIENT_COVERED
 )[number];
 

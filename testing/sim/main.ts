@@ -12,6 +12,7 @@
 //   --takeover     replace an etcd 3 cluster instead of running a plan
 //   --sick         make one member sick instead of injecting the usual faults, and check progress
 //   --operator     stop, remove and add members among sick disks, whenever the cluster allows it
+//   --retries      make clients repeat writes over a lossy network, and check that each applies once
 //   --upgrade      upgrade a cluster of the previous release, which is built first, from feature level 1 or 2
 //   --failures N   stop after this many failures (default 5)
 //   --no-shrink    do not shrink failing plans
@@ -27,6 +28,7 @@ import {
   CLIENT_COVERED,
   COVERED,
   OPERATOR_COVERED,
+  RETRY_COVERED,
   SICK_COVERED,
   TAKEOVER_COVERED,
   UPGRADE_COVERED,
@@ -61,6 +63,7 @@ const argumentsSchema = z.object({
   takeover: z.boolean().default(false),
   sick: z.boolean().default(false),
   operator: z.boolean().default(false),
+  retries: z.boolean().default(false),
   upgrade: z.boolean().default(false),
   shrink: z.boolean().default(true),
 });
@@ -83,6 +86,7 @@ const { values } = parseArgs({
     takeover: flag,
     sick: flag,
     operator: flag,
+    retries: flag,
     upgrade: flag,
     shrink: flag,
   },
@@ -108,13 +112,18 @@ const parsed = argumentsSchema
       !(upgrade && (operator || sick || takeover || client || v3 || lifecycle || keep)),
     "--upgrade has no plan, so it excludes the other scenarios and --keep",
   )
+  .refine(
+    ({ retries, upgrade, operator, sick, takeover, client, v3, lifecycle, keep }) =>
+      !(retries && (upgrade || operator || sick || takeover || client || v3 || lifecycle || keep)),
+    "--retries has its own plan, so it excludes the other scenarios and --keep",
+  )
   .safeParse(values);
 if (!parsed.success) {
   process.stderr.write(`${z.prettifyError(parsed.error)}\n`);
   process.exit(2);
 }
 const options = parsed.data;
-const { client, takeover, sick, operator } = options;
+const { client, takeover, sick, operator, retries } = options;
 const upgrade = options.upgrade ? await installPreviousRelease() : undefined;
 const isGood = options.seed === undefined ? await runMany() : await runOne(options.seed);
 if (!isGood) process.exitCode = 1;
@@ -134,6 +143,7 @@ async function runOne(seed: number): Promise<boolean> {
     takeover,
     sick,
     operator,
+    retries,
     upgrade,
     keep: options.keep,
     print,
@@ -165,8 +175,7 @@ async function runMany(): Promise<boolean> {
     if (remainingMs() === 0) break;
   }
   reportCoverage(passed + failed, "seeds", options.seeds);
-  const usual = client ? [...COVERED, ...CLIENT_COVERED] : options.upgrade ? UPGRADE_COVERED : COVERED;
-  const counters = takeover ? TAKEOVER_COVERED : sick ? SICK_COVERED : operator ? OPERATOR_COVERED : usual;
+  const counters = scenarioCounters();
   print(counters.map((kind) => `${kind} ${coverage.get(kind) ?? 0}`).join(", "));
   print(
     `${passed + failed} seeds, ${(simulatedMs / 3_600_000).toFixed(1)} simulated hours, ${stepCount} steps, ${cpuSeconds()} s of CPU`,
@@ -182,16 +191,25 @@ async function runMany(): Promise<boolean> {
   return passed > 0 && failed + missing.length === 0;
 }
 
+function scenarioCounters(): readonly Covered[] {
+  if (takeover) return TAKEOVER_COVERED;
+  if (sick) return SICK_COVERED;
+  if (operator) return OPERATOR_COVERED;
+  if (retries) return RETRY_COVERED;
+  if (options.upgrade) return UPGRADE_COVERED;
+  return client ? [...COVERED, ...CLIENT_COVERED] : COVERED;
+}
+
 function* tasks(): Generator<SimulationOptions> {
   const end = options.from + options.seeds;
   for (let seed = options.from; seed < end && process.uptime() < options.minutes * 60; seed++)
     if ((!options.lifecycle || isLifecycleSeed(seed)) && (!options.v3 || isV3Seed(seed)))
-      yield { seed, client, takeover, sick, operator, upgrade };
+      yield { seed, client, takeover, sick, operator, retries, upgrade };
 }
 
 async function report(seed: number, result: SimulationResult): Promise<void> {
   print(`FAILED seed ${seed}: ${result.violation?.invariant}: ${result.violation?.text}`);
-  if (takeover || operator || upgrade !== undefined || !options.shrink) return;
+  if (takeover || operator || retries || upgrade !== undefined || !options.shrink) return;
   const keep = await shrink({ seed, client, sick }, result);
   for (const action of result.actions) if (keep.includes(action.number)) print(`  ${JSON.stringify(action)}`);
   print(

@@ -20,6 +20,7 @@ interface Search {
   readonly takeover: Mutation["takeover"];
   readonly sick: Mutation["sick"];
   readonly operator: Mutation["operator"];
+  readonly retries: Mutation["retries"];
   readonly from: number;
   readonly count: number;
 }
@@ -42,7 +43,7 @@ async function main(): Promise<void> {
   let tried = 0;
   let passed = 0;
   let missed = 0;
-  for (const { commit, name, edits, client, takeover, sick, operator, seed } of chosen) {
+  for (const { commit, name, edits, client, takeover, sick, operator, retries, seed } of chosen) {
     if (remainingMs() === 0) break;
     tried++;
     const found = await inWorker({
@@ -51,12 +52,22 @@ async function main(): Promise<void> {
       takeover,
       sick,
       operator,
+      retries,
       from: seed ?? 1,
       count: Number(values.seeds),
     });
     const isCaught =
       found !== null &&
-      (await inWorker({ edits: [], client, takeover, sick, operator, from: found.seed, count: 1 })) === null;
+      (await inWorker({
+        edits: [],
+        client,
+        takeover,
+        sick,
+        operator,
+        retries,
+        from: found.seed,
+        count: 1,
+      })) === null;
     const result = found === null ? "not found" : `seed ${found.seed}, ${found.invariant}`;
     const caveat = found !== null && !isCaught ? ", which also fails without the bug" : "";
     const isKnownMiss = found === null && seed === null;
@@ -77,7 +88,16 @@ async function inWorker(data: Search): Promise<Found> {
   return found;
 }
 
-async function search({ edits, client, takeover, sick, operator, from, count }: Search): Promise<Found> {
+async function search({
+  edits,
+  client,
+  takeover,
+  sick,
+  operator,
+  retries,
+  from,
+  count,
+}: Search): Promise<Found> {
   const sources = new Map<string, string>();
   for (const [file, find, replace] of edits) {
     const url = new URL(`../../packages/${file}`, import.meta.url);
@@ -96,7 +116,7 @@ async function search({ edits, client, takeover, sick, operator, from, count }: 
   const { simulate } = await import("./simulation.ts");
   const endMs = Date.now() + remainingMs() / 2; // a long search leaves time for the other bugs
   for (let seed = from; seed < from + count; seed++) {
-    const { violation } = await simulate({ seed, client, takeover, sick, operator });
+    const { violation } = await simulate({ seed, client, takeover, sick, operator, retries });
     if (violation !== null) return { seed, invariant: violation.invariant };
     if (Date.now() >= endMs) break;
   }

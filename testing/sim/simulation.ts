@@ -15,6 +15,8 @@ import { drawLifecycle, isLifecycleSeed } from "./lifecycle-plan.ts";
 import type { Machine } from "./machine.ts";
 import { drawPlan, drawShape, withLevelActions, type Shape } from "./plan.ts";
 import { Recoveries } from "./recoveries.ts";
+import { drawRetryPlan } from "./retries/plan.ts";
+import { Retries } from "./retries/retries.ts";
 import { loadRelease, RollingUpgrade } from "./rolling-upgrade.ts";
 import { minimize } from "./shared.ts";
 import { drawSickness } from "./sick-plan.ts";
@@ -45,6 +47,8 @@ export interface SimulationOptions {
   readonly sick?: boolean | undefined;
   /** Stops, removes and adds members among sick disks instead of running a plan. Default: false. */
   readonly operator?: boolean | undefined;
+  /** Makes clients repeat writes over a lossy network instead of running a plan. Default: false. */
+  readonly retries?: boolean | undefined;
   /** Upgrades a cluster of the release that is installed in this directory, instead of running a plan. */
   readonly upgrade?: string | undefined;
   /** The numbers of the plan's actions to execute. Default: all. */
@@ -71,6 +75,12 @@ export async function simulate(options: SimulationOptions): Promise<SimulationRe
   if (options.takeover === true || options.operator === true) {
     const Scenario = options.takeover === true ? Takeover : CautiousOperator;
     await world.run(() => new Scenario(world, options.seed).run());
+    return resultOf(world, [], null);
+  }
+  if (options.retries === true) {
+    const plan = drawRetryPlan(world.random("retries"), options.seed);
+    const restoreGlobals = virtualizeGlobals(world);
+    await world.run(() => new Retries(world, plan).run()).finally(restoreGlobals);
     return resultOf(world, [], null);
   }
   if (options.upgrade !== undefined) {

@@ -21,7 +21,10 @@ export const BALANCER_URL = "http://balancer.invalid:2379";
 export interface Caller {
   readonly host: Host;
   readonly process: SimProcess;
-  readonly login: Login;
+  /** The password that the client port checks, if any. */
+  readonly login: Login | null;
+  /** The user that the client certificate names. Default: no certificate. */
+  readonly commonName?: string;
   /** What a proxy in front of this process withholds from a watch: a stream's body, or also all headers. */
   buffers: "body" | "headers" | null;
   /** Called with the request's path for each chunk of a streamed response. */
@@ -112,7 +115,7 @@ export class ClientHttp {
         !path.startsWith("/v2/keys/_") &&
         status < 400
       ) {
-        caller.login.hasWorked = true;
+        if (caller.login !== null) caller.login.hasWorked = true;
         if (isBalanced) this.#balancedCallers.add(caller);
       }
       response.resolve({ status, header: (name) => headers.get(name), body });
@@ -155,9 +158,9 @@ export class ClientHttp {
         body.end(text);
       },
     };
-    trace(`sent ${request.body ?? ""}`);
+    trace(`sent ${request.body?.slice(0, 1_000) ?? ""}`);
     if (isFailing && this.#random.chance(0.5)) near.reset();
-    near.send(() => void this.#serve(machine, far, caller.login, request, receiver));
+    near.send(() => void this.#serve(machine, far, caller, request, receiver));
     return response.promise;
   }
 
@@ -172,7 +175,7 @@ export class ClientHttp {
   async #serve(
     { running }: Machine,
     socket: Socket,
-    login: Login,
+    { login, commonName }: Caller,
     request: TransportRequest,
     to: Receiver,
   ): Promise<void> {
@@ -182,7 +185,9 @@ export class ClientHttp {
     const { method, path, headers, body } = request;
     const options = { headers, signal: disconnected.signal, ...(body === null ? {} : { body }) };
     const handler = this.#isLate(request) ? await this.#stalledHandlerOf(running) : this.#handlerOf(running);
-    const response = login.check(request) ?? (await handler(fakeRequest(method, path, options)));
+    const received = fakeRequest(method, path, options);
+    const remote = { ...received.remote, ...(commonName !== undefined && { commonName }) };
+    const response = login?.check(request) ?? (await handler({ ...received, remote }));
     if (this.#world.nowMs < this.#slow.untilMs) await this.#world.sleep(this.#slow.delayMs);
     socket.send(() => to.head(response.status, new Headers(response.headers.map((pair) => [...pair]))));
     if (isStream(response.body)) {
@@ -221,7 +226,7 @@ export class ClientHttp {
   #handlerOf(member: Incarnation): HttpHandler {
     const handler =
       this.#handlers.get(member) ??
-      simulatedClientHandler(member.server, { now: () => member.process.unixNanos() });
+      simulatedClientHandler(member.server, { now: () => member.process.unixNanos(), clientCertUser: true });
     this.#handlers.set(member, handler);
     return handler;
   }

@@ -15,6 +15,7 @@ import { Login } from "./login.ts";
 export interface Application extends Caller {
   readonly name: string;
   readonly client: Client;
+  readonly login: Login;
   readonly random: RandomStream;
   /** Called with the path of each request. */
   onRequest: (path: string) => void;
