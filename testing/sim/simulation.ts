@@ -15,7 +15,7 @@ import { drawLifecycle, isLifecycleSeed } from "./lifecycle-plan.ts";
 import type { Machine } from "./machine.ts";
 import { drawPlan, drawShape, withLevelActions, type Shape } from "./plan.ts";
 import { Recoveries } from "./recoveries.ts";
-import { drawRetryPlan } from "./retries/plan.ts";
+import { drawRetryPlan, lowerSessionLimits } from "./retries/plan.ts";
 import { Retries } from "./retries/retries.ts";
 import { loadRelease, RollingUpgrade } from "./rolling-upgrade.ts";
 import { minimize } from "./shared.ts";
@@ -80,7 +80,8 @@ export async function simulate(options: SimulationOptions): Promise<SimulationRe
   if (options.retries === true) {
     const plan = drawRetryPlan(world.random("retries"), options.seed);
     const restoreGlobals = virtualizeGlobals(world);
-    await world.run(() => new Retries(world, plan).run()).finally(restoreGlobals);
+    const restoreLimits = lowerSessionLimits(plan);
+    await world.run(() => new Retries(world, plan).run()).finally(restoreGlobals).finally(restoreLimits);
     return resultOf(world, [], null);
   }
   if (options.upgrade !== undefined) {

@@ -13,8 +13,7 @@ import { tagIn, type History } from "./history.ts";
 import type { RetryPlan } from "./plan.ts";
 import type { Call, Result } from "./writer.ts";
 
-const { KeyNotFound, CompareFailed, KeyExists, LeaseNotFound, Unauthorized } = EtcdErrorCode;
-const OUTCOME_FORGOTTEN = 607;
+const { KeyNotFound, CompareFailed, KeyExists, LeaseNotFound, Unauthorized, OutcomeForgotten } = EtcdErrorCode;
 
 /** The errors that report a failed condition. */
 const CONDITION_CODES: Partial<Record<Call["kind"], number[]>> = {
@@ -117,7 +116,7 @@ export class CallChecker {
     const { restriction, limits, hasOutage } = this.#plan;
     if (!(error instanceof EtcdError)) return hasOutage;
     const { errorCode, rejection, outcomeUnknown } = error;
-    if (errorCode === OUTCOME_FORGOTTEN)
+    if (errorCode === OutcomeForgotten)
       return outcomeUnknown && (start < end || Object.keys(limits).length > 0);
     if (outcomeUnknown) return hasOutage;
     if (errorCode === LeaseNotFound) return end > 0;

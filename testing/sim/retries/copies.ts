@@ -4,12 +4,11 @@
 // - `same-outcome`: all final responses to one write ID are equal, except for the values that an abridged one omits.
 // - `outcome-disclosed`: another user or another request with a used ID gets an error, and nothing of the outcome.
 
+import { EtcdErrorCode } from "../applications/library.ts";
 import type { World } from "../environment/world.ts";
 import type { Machine } from "../machine.ts";
 import type { Recoveries } from "../recoveries.ts";
 import { tagIn } from "./history.ts";
-
-const ID_IN_USE = 606;
 
 /** A complete response. */
 export interface Reply {
@@ -78,7 +77,7 @@ export class Copies {
 
   /** Checks the response to a request that has reused the ID of a finished write. */
   checkForgery(forger: "otherUser" | "otherRequest", reply: Reply): void {
-    const isDenied = reply.text.includes(`"errorCode":${ID_IN_USE}`);
+    const isDenied = reply.text.includes(`"errorCode":${EtcdErrorCode.WriteIdInUse}`);
     const verdict = verdictOf(reply) ?? "forgotten";
     if (reply.status < 400 || tagIn(reply.text) !== null || (verdict !== "forgotten" && !isDenied))
       this.#world.violate("outcome-disclosed", `${forger} got ${reply.status} ${reply.text.slice(0, 400)}`);

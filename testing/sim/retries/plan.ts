@@ -1,5 +1,6 @@
 // Draws what happens in one simulation of repeated writes. Each hazard is drawn independently, so some seeds combine them.
 
+import { SESSION_LIMITS } from "../../../packages/store/src/sessions/session-table.ts";
 import { drawShape, drawTarget, type Fault, type Shape, type Target } from "../plan.ts";
 import type { RandomStream } from "../shared.ts";
 
@@ -28,11 +29,7 @@ export interface RetryPlan {
   /** A period in which members reject writes before they propose them. */
   readonly restriction: { readonly kind: "quota" | "revocation"; readonly atMs: number } | null;
   /** Lower limits for the session table. */
-  readonly limits: {
-    readonly idleMs?: number;
-    readonly sessionBytes?: number;
-    readonly outcomeBytes?: number;
-  };
+  readonly limits: Partial<typeof SESSION_LIMITS>;
 }
 
 export function drawRetryPlan(random: RandomStream, seed: number): RetryPlan {
@@ -75,6 +72,13 @@ export function drawRetryPlan(random: RandomStream, seed: number): RetryPlan {
     restriction: random.chance(0.35) ? { kind, atMs: at() } : null,
     limits: random.chance(0.35) ? lowLimits : {},
   };
+}
+
+/** Applies a plan's limits to all members, and returns a function that restores the defaults. */
+export function lowerSessionLimits({ limits }: RetryPlan): () => void {
+  const defaults = { ...SESSION_LIMITS };
+  Object.assign(SESSION_LIMITS, limits);
+  return () => void Object.assign(SESSION_LIMITS, defaults);
 }
 
 function drawCluster(random: RandomStream, seed: number, startsAtLevel3: boolean): Shape {
