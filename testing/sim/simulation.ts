@@ -81,7 +81,10 @@ export async function simulate(options: SimulationOptions): Promise<SimulationRe
     const plan = drawRetryPlan(world.random("retries"), options.seed);
     const restoreGlobals = virtualizeGlobals(world);
     const restoreLimits = lowerSessionLimits(plan);
-    await world.run(() => new Retries(world, plan).run()).finally(restoreGlobals).finally(restoreLimits);
+    await world
+      .run(() => new Retries(world, plan).run())
+      .finally(restoreGlobals)
+      .finally(restoreLimits);
     return resultOf(world, [], null);
   }
   if (options.upgrade !== undefined) {

@@ -7,13 +7,15 @@
 // - `call-failed`: a call that can have an ID fails only for a reason that the plan has injected.
 
 import type { StoreEvent } from "@kv/store";
+import { OUTCOME_VALUES_MAX_UNITS } from "../../../packages/server/src/entries/once/outcome.ts";
 import { EtcdError, EtcdErrorCode, type ClientError } from "../applications/library.ts";
 import type { SimCluster } from "../cluster.ts";
 import { tagIn, type History } from "./history.ts";
 import type { RetryPlan } from "./plan.ts";
 import type { Call, Result } from "./writer.ts";
 
-const { KeyNotFound, CompareFailed, KeyExists, LeaseNotFound, Unauthorized, OutcomeForgotten } = EtcdErrorCode;
+const { KeyNotFound, CompareFailed, KeyExists, LeaseNotFound, Unauthorized, OutcomeForgotten } =
+  EtcdErrorCode;
 
 /** The errors that report a failed condition. */
 const CONDITION_CODES: Partial<Record<Call["kind"], number[]>> = {
@@ -72,7 +74,8 @@ export class CallChecker {
     if (result.ok && effectCount === 0) this.#violate("lost-write", call, "has no effect");
     if (!result.ok && effectCount > 0) this.#violate("failed-but-applied", call, "reported a failed check");
     const expect = (field: string, actual: unknown, expected: unknown): void => {
-      if (actual === undefined || actual === expected || (actual === null && call.mayBeRevoked)) return;
+      if (actual === undefined || actual === expected) return;
+      if (actual === null && mayOmit(call, String(expected))) return;
       const [got, wanted] = [actual, expected].map((value) => String(value).slice(0, 40));
       this.#violate("wrong-result", call, `returned the ${field} ${got} instead of ${wanted}`);
     };
@@ -84,8 +87,8 @@ export class CallChecker {
     }
 
     const { read, index = 0, ok } = result;
-    const [generation, endGeneration] = call.generations;
-    if (read === undefined || generation !== endGeneration) return;
+    const { generation, incidents } = call;
+    if (read === undefined || incidents.includes("recovery")) return;
     const last = this.#history.lastEvent(generation, `/1${read.key}`, ok ? index - 1 : index);
     // A recovered cluster starts with keys for which it has no event.
     if (last !== undefined || generation === 0) expect("read", read.value, last?.node.value ?? null);
@@ -109,17 +112,16 @@ export class CallChecker {
     if (overwritten !== undefined) this.#violate("late-overwrite", call, `overwrote ${overwritten.tag}`);
   }
 
-  #isExpected(
-    { kind, mayBeRevoked, generations: [start, end] }: Call,
-    error: ClientError | EtcdError,
-  ): boolean {
+  #isExpected(call: Call, error: ClientError | EtcdError): boolean {
+    const { kind, generation, incidents, isConfirmed, mayBeRevoked } = call;
     const { restriction, limits, hasOutage } = this.#plan;
-    if (!(error instanceof EtcdError)) return hasOutage;
+    const isOutage = incidents.includes("quorumLoss") && (hasOutage || !isConfirmed);
+    if (!(error instanceof EtcdError)) return isOutage;
     const { errorCode, rejection, outcomeUnknown } = error;
     if (errorCode === OutcomeForgotten)
-      return outcomeUnknown && (start < end || Object.keys(limits).length > 0);
-    if (outcomeUnknown) return hasOutage;
-    if (errorCode === LeaseNotFound) return end > 0;
+      return incidents.includes("recovery") || Object.keys(limits).length > 0;
+    if (outcomeUnknown || rejection === "unavailable") return isOutage;
+    if (errorCode === LeaseNotFound) return generation > 0 || incidents.includes("recovery");
     if (errorCode === Unauthorized) return mayBeRevoked;
     if (rejection === "quota") return restriction?.kind === "quota";
     return CONDITION_CODES[kind]?.some((code) => code === errorCode) === true;
@@ -142,4 +144,9 @@ export class CallChecker {
   #violate(invariant: string, { tag, kind, target }: Call, text: string): void {
     this.#cluster.world.violate(invariant, `${tag} (${kind} ${target}): ${text}`);
   }
+}
+
+/** Whether the response to a call may lack a value. */
+function mayOmit({ mayBeRevoked, mayBeAbridged }: Call, value: string): boolean {
+  return mayBeRevoked || (mayBeAbridged && value.length > OUTCOME_VALUES_MAX_UNITS);
 }

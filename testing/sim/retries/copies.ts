@@ -27,7 +27,7 @@ export interface Copy {
 }
 
 /** Returns `recorded`, `repeated`, `abridged` or `forgotten`, or undefined if the response is not final. */
-export function verdictOf({ header }: Reply): string | undefined {
+export function verdictOf({ header }: Pick<Reply, "header">): string | undefined {
   return header("x-kv-write")?.split(" ")[1];
 }
 

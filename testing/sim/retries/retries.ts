@@ -14,6 +14,7 @@ import { Recoveries } from "../recoveries.ts";
 import { requestOf } from "../workloads/context.ts";
 import { CallChecker } from "./call-checker.ts";
 import { History } from "./history.ts";
+import { Incidents } from "./incidents.ts";
 import { LossyHttp, OTHER_USER } from "./lossy-http.ts";
 import { FAULTY_MS, type RetryPlan } from "./plan.ts";
 import { Writer, type Call } from "./writer.ts";
@@ -31,6 +32,7 @@ export class Retries {
   readonly #plan: RetryPlan;
   readonly #recoveries: Recoveries;
   readonly #history: History;
+  readonly #incidents: Incidents;
   readonly #http: LossyHttp;
 
   constructor(world: World, plan: RetryPlan) {
@@ -38,6 +40,7 @@ export class Retries {
     this.#plan = plan;
     this.#recoveries = new Recoveries(world, plan.shape);
     this.#history = new History(world);
+    this.#incidents = new Incidents(this.#recoveries);
     this.#http = new LossyHttp(this.#recoveries, plan);
     this.#history.follow(this.#cluster);
     this.#recoveries.onRecovery = (cluster) => this.#history.follow(cluster);
@@ -103,6 +106,7 @@ export class Retries {
       recoveries: this.#recoveries,
       http: this.#http,
       history: this.#history,
+      incidents: this.#incidents,
       plan,
       caller,
       proxied,

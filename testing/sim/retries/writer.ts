@@ -2,10 +2,20 @@
 
 import { z } from "zod";
 import type { Caller } from "../applications/client-http.ts";
-import { Client, ClientError, EtcdError, type KeyResult } from "../applications/library.ts";
+import {
+  Client,
+  ClientError,
+  EtcdError,
+  type KeyResult,
+  type TransportRequest,
+  type TransportResponse,
+  type TxnResult,
+} from "../applications/library.ts";
 import type { Recoveries } from "../recoveries.ts";
 import type { RandomStream } from "../shared.ts";
+import { verdictOf } from "./copies.ts";
 import { BASE_TTL, type History } from "./history.ts";
+import type { Incident, Incidents } from "./incidents.ts";
 import type { LossyHttp } from "./lossy-http.ts";
 import type { RetryPlan } from "./plan.ts";
 
@@ -45,7 +55,13 @@ export interface Call {
   readonly target: string;
   readonly writer: Writer;
   readonly moments: readonly [start: number, end: number];
-  readonly generations: readonly [start: number, end: number];
+  /** The cluster's generation when the call started. */
+  readonly generation: number;
+  readonly incidents: readonly Incident[];
+  /** Whether any member had confirmed write IDs to the client. Until then, it does not wait for an outage to end. */
+  readonly isConfirmed: boolean;
+  /** Whether the client has received an abridged response during the call. */
+  readonly mayBeAbridged: boolean;
   /** Whether the user may have lost its read permission, so that a response may omit values. */
   readonly mayBeRevoked: boolean;
   readonly outcome: Result | ClientError | EtcdError;
@@ -56,6 +72,7 @@ export interface WriterDeps {
   readonly plan: RetryPlan;
   readonly http: LossyHttp;
   readonly history: History;
+  readonly incidents: Incidents;
   readonly random: RandomStream;
   readonly caller: Caller;
   /** The endpoints at which a proxy drops the write ID. */
@@ -70,9 +87,11 @@ export class Writer {
   readonly hasIds: boolean;
   readonly #deps: WriterDeps;
   readonly #client: Client;
+  #isConfirmed = false;
+  #abridgedAtMs = -1;
 
   constructor(deps: WriterDeps) {
-    const { recoveries, http, random, caller, proxied } = deps;
+    const { recoveries, random, caller, proxied } = deps;
     this.#deps = deps;
     this.hasIds = deps.isAtLevel4 && proxied.length === 0;
     this.#client = new Client({
@@ -83,7 +102,7 @@ export class Writer {
         monotonicMs: () => caller.process.now(),
       },
       random: () => random.below(2 ** 32) / 2 ** 32,
-      transport: { send: (request) => http.send(caller, request, proxied), close: () => Promise.resolve() },
+      transport: { send: (request) => this.#send(request), close: () => Promise.resolve() },
     });
   }
 
@@ -93,6 +112,14 @@ export class Writer {
     const calls = await Promise.all(sequences);
     await this.#client.close();
     return calls.flat();
+  }
+
+  async #send(request: TransportRequest): Promise<TransportResponse> {
+    const { http, caller, proxied, recoveries } = this.#deps;
+    const response = await http.send(caller, request, proxied);
+    this.#isConfirmed ||= response.header("x-kv-write") !== null;
+    if (verdictOf(response) === "abridged") this.#abridgedAtMs = recoveries.cluster.world.nowMs;
+    return response;
   }
 
   async #runSequence(): Promise<Call[]> {
@@ -118,9 +145,9 @@ export class Writer {
   }
 
   async #call(kind: Call["kind"], target: string): Promise<Call> {
-    const { recoveries } = this.#deps;
+    const { recoveries, incidents, http } = this.#deps;
     const { world, generation } = recoveries.cluster;
-    const start = world.nextMoment();
+    const [start, startMs] = [world.nextMoment(), world.nowMs];
     const tag = `w${start}`;
     world.trace(`${tag} starts: ${kind} ${target}`);
     const outcome = await this.#write(kind, target, start).catch((error: unknown) => {
@@ -130,10 +157,19 @@ export class Writer {
     world.record(
       `${tag} ends: ${outcome instanceof Error ? String(outcome) : (outcome.index ?? outcome.lease)}`,
     );
-    const generations = [generation, recoveries.cluster.generation] as const;
-    const moments = [start, world.nextMoment()] as const;
-    const { mayBeRevoked } = this.#deps.http.copies;
-    return { tag, kind, target, writer: this, moments, generations, mayBeRevoked, outcome };
+    return {
+      tag,
+      kind,
+      target,
+      writer: this,
+      moments: [start, world.nextMoment()],
+      generation,
+      incidents: incidents.since(startMs),
+      isConfirmed: this.#isConfirmed,
+      mayBeAbridged: this.#abridgedAtMs >= startMs,
+      mayBeRevoked: http.copies.mayBeRevoked,
+      outcome,
+    };
   }
 
   async #write(kind: Call["kind"], target: string, number: number): Promise<Result> {
@@ -178,13 +214,23 @@ export class Writer {
     const txn = this.#client.txn().get(key).set(target, value);
     if (random.chance(0.5)) txn.check({ key: target, modifiedIndex: this.#indexOf(target) });
     const { ok, index, reads } = await txn.commit();
-    return { ok, index, read: { key, value: reads[0]?.value ?? null } };
+    return { ok, index, read: { key, value: valueOf(reads[0] ?? null) } };
   }
 
   /** Returns a key's current index without a request, so that most comparisons succeed. */
   #indexOf(key: string): number {
     const { history, recoveries } = this.#deps;
     return history.lastEvent(recoveries.cluster.generation, `/1${key}`)?.node.modifiedIndex ?? 1;
+  }
+}
+
+/** Returns null for a missing key, and for a value that an abridged response lacks. */
+function valueOf(node: TxnResult["reads"][number]): string | null {
+  try {
+    return node?.value ?? null;
+  } catch (error) {
+    if (error instanceof ClientError && error.code === "E_TOO_LARGE") return null;
+    throw error;
   }
 }
 
