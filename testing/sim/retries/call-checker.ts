@@ -12,7 +12,7 @@ import { EtcdError, EtcdErrorCode, type ClientError } from "../applications/libr
 import type { SimCluster } from "../cluster.ts";
 import { tagIn, type History } from "./history.ts";
 import type { RetryPlan } from "./plan.ts";
-import type { Call, Result } from "./writer.ts";
+import { CANCELLED, type Call, type Result } from "./writer.ts";
 
 const { KeyNotFound, CompareFailed, KeyExists, LeaseNotFound, Unauthorized, OutcomeForgotten } =
   EtcdErrorCode;
@@ -98,7 +98,8 @@ export class CallChecker {
     if (!error.outcomeUnknown && effectCount > 0) this.#violate("failed-but-applied", call, String(error));
     if (error.outcomeUnknown) this.#cluster.world.count("outcomeUnknown");
     if (!call.writer.hasIds) return;
-    if (!this.#isExpected(call, error)) this.#violate("call-failed", call, String(error));
+    if (error !== CANCELLED && !this.#isExpected(call, error))
+      this.#violate("call-failed", call, String(error));
 
     const [event] = this.#eventsOf(call);
     const overwritten = this.#calls.find(

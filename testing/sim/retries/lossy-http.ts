@@ -74,10 +74,13 @@ export class LossyHttp {
     return { ...reply, body: Readable.from([Buffer.from(bodyOf(request, reply))]) };
   }
 
-  /** Delivers another copy of a write to a member, if the write had an ID. */
+  /** Sends a member two more copies of a write that had an ID: one now, and one after all calls have ended. */
   resend(tag: string, { clientUrl }: Machine): void {
     const packet = this.#byTag.get(tag);
-    if (packet !== undefined) void this.#deliver(packet, clientUrl);
+    if (packet === undefined) return;
+    const copy = toEndpoint(packet, clientUrl);
+    this.#held.push(copy);
+    void this.#deliver(copy);
   }
 
   /** Delivers the held requests, and waits for their responses. */
@@ -95,11 +98,11 @@ export class LossyHttp {
     this.#byTag.set(tagIn(packet.request.body), packet);
     if (!this.#random.chance(0.3)) return;
     const { clientUrl } = this.#recoveries.cluster.machine(this.#random.below(60));
-    this.#deliverLate({ ...packet, request: { ...packet.request, endpoint: clientUrl } });
+    this.#deliverLate(toEndpoint(packet, clientUrl));
   }
 
   #deliverLate(packet: Packet): void {
-    const maxDelayMs = this.#random.pick([2, 200, 3_000, Infinity]);
+    const maxDelayMs = this.#random.pick([2, 200, 1_500, Infinity]);
     if (maxDelayMs === Infinity) this.#held.push(packet);
     else this.#world.after(this.#random.below(maxDelayMs), () => void this.#deliver(packet));
   }
@@ -116,9 +119,9 @@ export class LossyHttp {
   }
 
   /** Sends a request that no client waits for. */
-  async #deliver({ caller, request }: Packet, endpoint = request.endpoint): Promise<void> {
+  async #deliver({ caller, request }: Packet): Promise<void> {
     const signal = AbortSignal.timeout(COPY_TIMEOUT_MS);
-    await this.#exchange({ caller, request: { ...request, endpoint, signal } }).catch(ignoreLoss);
+    await this.#exchange({ caller, request: { ...request, signal } }).catch(ignoreLoss);
   }
 
   /** Reuses the ID of a finished write, as another user or for another value. */
@@ -166,6 +169,10 @@ export class LossyHttp {
   #machineAt(endpoint: string): Machine {
     return this.#recoveries.cluster.machines.find(({ clientUrl }) => clientUrl === endpoint)!;
   }
+}
+
+function toEndpoint({ caller, request }: Packet, endpoint: string): Packet {
+  return { caller, request: { ...request, endpoint } };
 }
 
 /** `Client.request` expects JSON, so this puts the outcome of a raw write, which has no body, into one. */

@@ -5,7 +5,7 @@ import { drawShape, drawTarget, type Fault, type Shape, type Target } from "../p
 import type { RandomStream } from "../shared.ts";
 
 /** Faults start, and the network loses messages, for this long after the cluster is set up. */
-export const FAULTY_MS = 3_000;
+export const FAULTY_MS = 2_000;
 /** Outlasts the client's default deadline for a write. */
 const OUTAGE_MS = 31_000;
 
@@ -52,10 +52,11 @@ export function drawRetryPlan(random: RandomStream, seed: number): RetryPlan {
 
   const hasAuth = random.chance(0.5);
   const riseAtMs = maybeAt(0.15);
-  const kind = hasAuth && random.chance(0.6) ? "revocation" : "quota";
+  // A forced member cannot be joined if it restarts with a new, unstarted peer and an uncommitted account change.
+  const kind = hasAuth && disaster !== "force" && random.chance(0.6) ? "revocation" : "quota";
   const lowLimits = random.pick([
-    { idleMs: 500 },
-    { idleMs: 2_000 },
+    { idleMs: 300 },
+    { idleMs: 1_000 },
     { sessionBytes: 1_000 },
     { outcomeBytes: 2_000 },
   ]);
@@ -87,7 +88,7 @@ function drawCluster(random: RandomStream, seed: number, startsAtLevel3: boolean
     ? ({ initialFeatureLevel: 0, featureLevel: 3 } as const)
     : { featureLevel: undefined };
   const snapshots = {
-    snapshotCount: random.pick([10, 25, 10_000]),
+    snapshotCount: random.pick([15, 30, 10_000]),
     snapshotCatchUpEntries: random.pick([0, 5]),
   };
   return { ...shape, memberCount: 3, options: { ...shape.options, ...level, ...snapshots } };
@@ -95,7 +96,7 @@ function drawCluster(random: RandomStream, seed: number, startsAtLevel3: boolean
 
 /** Draws a fault that ends long before a call's deadline. */
 function drawFault(random: RandomStream, target: Target): Fault {
-  const durationMs = random.between(20, 2_500);
+  const durationMs = random.between(20, 1_500);
   const exit = random.pick(["kill", "power", "stop"] as const);
   return random.pick<Fault>([
     { kind: "restart", target, exit, downMs: durationMs },

@@ -19,9 +19,9 @@ import { LossyHttp, OTHER_USER } from "./lossy-http.ts";
 import { FAULTY_MS, type RetryPlan } from "./plan.ts";
 import { Writer, type Call } from "./writer.ts";
 
-const APPLICATION_COUNT = 3;
+const APPLICATION_COUNT = 2;
 const USER = "app";
-const RESTRICTED_MS = 1_000;
+const RESTRICTED_MS = 700;
 const POLL_MS = 50;
 /** Covers the longest outage, and a snapshot transfer that only TCP keepalive ends. */
 const SETTLED_WITHIN_MS = 120_000;
@@ -155,11 +155,12 @@ export class Retries {
     this.#history.onApplied = (tag, { machine }) => {
       if (machine !== victim || !this.#http.isLossy || victim.disk.contains(tag, "durable")) return;
       this.#history.onApplied = () => {};
+      this.#http.copies.unsynced = { tag, machine };
       world.after(0, () => {
         victim.crash(true, 10);
-        this.#http.copies.unsynced = { tag, machine };
+        victim.disk.heal();
       });
-      world.after(200, () => this.#http.resend(tag, victim));
+      world.after(20, () => this.#http.resend(tag, victim));
     };
   }
 

@@ -36,6 +36,9 @@ const KINDS = [
 /** Exceeds the values that a stored outcome may have. */
 const LARGE_PADDING = ".".repeat(70_000);
 
+/** Stands for the reason of a signal, after which the write may or may not be applied. */
+export const CANCELLED = new ClientError("E_TIMEOUT", "the signal has aborted", { outcomeUnknown: true });
+
 /** What a call has returned. A field is absent if the response does not have it. */
 export interface Result {
   /** False if a check of a transaction has failed. */
@@ -145,12 +148,14 @@ export class Writer {
   }
 
   async #call(kind: Call["kind"], target: string): Promise<Call> {
-    const { recoveries, incidents, http } = this.#deps;
+    const { recoveries, incidents, http, random } = this.#deps;
     const { world, generation } = recoveries.cluster;
     const [start, startMs] = [world.nextMoment(), world.nowMs];
     const tag = `w${start}`;
     world.trace(`${tag} starts: ${kind} ${target}`);
-    const outcome = await this.#write(kind, target, start).catch((error: unknown) => {
+    const signal = random.chance(0.15) ? AbortSignal.timeout(random.below(100)) : undefined;
+    const outcome = await this.#write(kind, target, start, signal).catch((error: unknown) => {
+      if (error === signal?.reason) return CANCELLED;
       if (error instanceof ClientError || error instanceof EtcdError) return error;
       throw error;
     });
@@ -172,48 +177,48 @@ export class Writer {
     };
   }
 
-  async #write(kind: Call["kind"], target: string, number: number): Promise<Result> {
+  async #write(kind: Call["kind"], target: string, number: number, signal?: AbortSignal): Promise<Result> {
     const { plan, random } = this.#deps;
     const client = this.#client;
     const value = `w${number}${plan.hasLargeValues && random.chance(0.15) ? LARGE_PADDING : ""}`;
     switch (kind) {
       case "set":
-        return resultOf(await client.keys.set(target, value));
+        return resultOf(await client.keys.set(target, value, { signal }));
       case "create":
-        return resultOf(await client.keys.create(target, value));
+        return resultOf(await client.keys.create(target, value, { signal }));
       case "swap":
         return resultOf(
-          await client.keys.compareAndSwap(target, value, { prevIndex: this.#indexOf(target) }),
+          await client.keys.compareAndSwap(target, value, { prevIndex: this.#indexOf(target), signal }),
         );
       case "delete":
-        return resultOf(await client.keys.delete(target));
+        return resultOf(await client.keys.delete(target, { signal }));
       case "append":
-        return resultOf(await client.keys.createInOrder("/app/queue", value));
+        return resultOf(await client.keys.createInOrder("/app/queue", value, { signal }));
       case "attach":
-        return resultOf(await client.keys.set(`/app/leased/${number}`, value, { lease: target }));
+        return resultOf(await client.keys.set(`/app/leased/${number}`, value, { lease: target, signal }));
       case "txn":
-        return this.#transact(target, value);
+        return this.#transact(target, value, signal);
       case "raw": {
-        const body = await client.request("PUT", `/kv/raw${target}`, { json: value });
+        const body = await client.request("PUT", `/kv/raw${target}`, { json: value, signal });
         return { ok: true, ...z.object({ index: z.int() }).parse(body) };
       }
       case "grant": {
-        const body = await client.request("POST", "/kv/leases", { json: { ttl: BASE_TTL + number } });
+        const body = await client.request("POST", "/kv/leases", { json: { ttl: BASE_TTL + number }, signal });
         return { ok: true, lease: z.object({ id: z.string() }).parse(body).id };
       }
       case "revoke":
         break;
     }
-    await client.request("DELETE", `/kv/leases/${target}`);
+    await client.request("DELETE", `/kv/leases/${target}`, { signal });
     return { ok: true, lease: target };
   }
 
-  async #transact(target: string, value: string): Promise<Result> {
+  async #transact(target: string, value: string, signal?: AbortSignal): Promise<Result> {
     const { random } = this.#deps;
     const key = random.pick(KEYS);
     const txn = this.#client.txn().get(key).set(target, value);
     if (random.chance(0.5)) txn.check({ key: target, modifiedIndex: this.#indexOf(target) });
-    const { ok, index, reads } = await txn.commit();
+    const { ok, index, reads } = await txn.commit({ signal });
     return { ok, index, read: { key, value: valueOf(reads[0] ?? null) } };
   }
 
