@@ -124,20 +124,23 @@ export class LossyHttp {
     await this.#exchange({ caller, request: { ...request, signal } }).catch(ignoreLoss);
   }
 
-  /** Reuses the ID of a finished write, as another user or for another value. */
+  /** Reuses the ID of a finished write, as another user or for another request. */
   async #forge({ caller, request }: Packet): Promise<void> {
     const signal = AbortSignal.timeout(COPY_TIMEOUT_MS);
+    const isOtherUser = this.#plan.hasAuth && this.#random.chance(0.6);
+    const sending = isOtherUser
+      ? this.#fetch({ ...caller, commonName: OTHER_USER }, { ...request, signal })
+      : this.#fetch(caller, { ...this.#altered(request), signal });
+    const reply = await sending.catch(ignoreLoss);
+    if (reply !== undefined) this.copies.checkForgery(isOtherUser ? "otherUser" : "otherRequest", reply);
+  }
+
+  /** Returns a request with the same ID that writes `w0`. A member does not read the body of a denied request. */
+  #altered(request: TransportRequest): TransportRequest {
     const tag = tagIn(request.body);
-    if (this.#plan.hasAuth && this.#random.chance(0.6)) {
-      const reply = await this.#fetch({ ...caller, commonName: OTHER_USER }, { ...request, signal }).catch(
-        ignoreLoss,
-      );
-      if (reply !== undefined) this.copies.checkForgery("otherUser", reply);
-    } else if (tag !== null) {
-      const body = request.body!.replace(tag, "w0");
-      const reply = await this.#fetch(caller, { ...request, body, signal }).catch(ignoreLoss);
-      if (reply !== undefined) this.copies.checkForgery("otherRequest", reply);
-    }
+    if (tag !== null && this.#plan.restriction?.kind !== "revocation")
+      return { ...request, body: request.body!.replace(tag, "w0") };
+    return { ...request, method: "PUT", path: "/kv/raw/app/forged", body: "w0" };
   }
 
   async #exchange({ caller, request }: Packet): Promise<Reply> {

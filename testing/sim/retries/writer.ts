@@ -143,8 +143,17 @@ export class Writer {
       calls.push(call);
       if (kind === "grant" && !(call.outcome instanceof Error)) lease = call.outcome.lease;
       if (kind === "revoke") lease = undefined;
+      if (call.outcome === CANCELLED && call.target.startsWith("/")) calls.push(await this.#overtake(call));
     }
     return calls;
+  }
+
+  /** Writes the key of a cancelled call, and then delivers a copy of the cancelled write. */
+  async #overtake({ tag, target }: Call): Promise<Call> {
+    const { http, recoveries } = this.#deps;
+    const later = await this.#call("set", target);
+    http.resend(tag, recoveries.cluster.machine("leader"));
+    return later;
   }
 
   async #call(kind: Call["kind"], target: string): Promise<Call> {
@@ -153,7 +162,7 @@ export class Writer {
     const [start, startMs] = [world.nextMoment(), world.nowMs];
     const tag = `w${start}`;
     world.trace(`${tag} starts: ${kind} ${target}`);
-    const signal = random.chance(0.15) ? AbortSignal.timeout(random.below(100)) : undefined;
+    const signal = random.chance(0.15) ? AbortSignal.timeout(random.below(random.pick([5, 100]))) : undefined;
     const outcome = await this.#write(kind, target, start, signal).catch((error: unknown) => {
       if (error === signal?.reason) return CANCELLED;
       if (error instanceof ClientError || error instanceof EtcdError) return error;
