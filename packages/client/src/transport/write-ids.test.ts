@@ -161,6 +161,28 @@ test("a late copy of an abandoned write does not overwrite the next write", asyn
   expect((await server.client.keys.get("/a")).node.value).toBe("later");
 });
 
+test("a late copy of a cancelled write does not overwrite the next write while an older call is pending", async () => {
+  const { server, client, network } = await start();
+  const cancel = new AbortController();
+  const [olderSent, olderReleased] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
+  let deliver!: Forward;
+  network.faults = [
+    (forward) => (olderSent.resolve(), olderReleased.promise.then(() => forward())),
+    (forward) => ((deliver = forward), cancel.abort(), Promise.reject(cancel.signal.reason)),
+  ];
+  const older = client.keys.set("/b", "older");
+  await olderSent.promise;
+  await expect(client.keys.set("/a", "earlier", { signal: cancel.signal })).rejects.toThrow("aborted");
+  const later = client.keys.set("/a", "later");
+  await server.client.keys.set("/c", "gives the later write time to start");
+  olderReleased.resolve();
+  await Promise.all([older, later]);
+
+  await deliver({ signal: new AbortController().signal });
+
+  expect((await server.client.keys.get("/a")).node.value).toBe("later");
+});
+
 test.each([
   ["level 0", 0, ""],
   ["a proxy that drops the header", 4, "http://a"],

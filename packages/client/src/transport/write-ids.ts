@@ -4,7 +4,7 @@
 // first write, and again before each repeat. A member confirms only a question whose header has arrived.
 
 import { ClientError, EtcdErrorCode } from "../errors.ts";
-import { monotonicMs } from "../runtime/clock.ts";
+import { monotonicMs, pause } from "../runtime/clock.ts";
 import { parseServerError } from "../wire/schemas.ts";
 import type { ApiRequest, ApiResponse, RequesterOptions } from "./api-request.ts";
 import type { Attempts, Failure } from "./attempt.ts";
@@ -67,7 +67,7 @@ export class WriteIds {
     const { method, path, isRead, endpoint, options } = request;
     const isWrite = method !== "GET" && method !== "HEAD" && isRead !== true;
     const getsId = isWrite && endpoint === undefined && !isHedged(options) && PATHS_WITH_ID.test(path);
-    return getsId ? new Write(this, request) : null;
+    return getsId ? new Write(this, request, this.#session?.fence ?? null) : null;
   }
 
   /** Returns an endpoint's position, or null if it ignores IDs, or undefined if it must be asked. */
@@ -107,10 +107,14 @@ export class Write {
     since: number;
     readonly sentAtMs: number;
   } | null = null;
+  #hasOutcome = false;
+  /** The session's `fence` when the call began, until it resolves. */
+  #fence: Promise<unknown> | null;
 
-  constructor(ids: WriteIds, request: ApiRequest) {
+  constructor(ids: WriteIds, request: ApiRequest, fence: Promise<void> | null) {
     this.#ids = ids;
     this.#request = request;
+    this.#fence = fence?.then(() => (this.#fence = null)) ?? null;
   }
 
   /** Whether a copy with an ID has been attempted. */
@@ -124,6 +128,11 @@ export class Write {
     const request = this.#request;
     attempts.announce(request, endpoint);
     if (!isRepeat) this.isRepeatable = true;
+    if (this.#fence !== null && !(await this.#passesFence(this.#fence)))
+      return {
+        error: new ClientError("E_TIMEOUT", "the client's earlier writes have not ended"),
+        isFinal: false,
+      };
     for (let renewals = 0; ; renewals++) {
       let position = isRepeat && this.hasId ? undefined : this.#ids.positionOf(endpoint);
       if (position === undefined) {
@@ -137,14 +146,25 @@ export class Write {
         return attempts.make(request, endpoint);
       }
       const outcome = await attempts.make(request, endpoint, this.#header(position));
-      if ("error" in outcome || !this.#renew(outcome, isRepeat) || renewals === RENEWALS_MAX) return outcome;
+      if ("error" in outcome) return outcome;
+      this.#hasOutcome ||= isOutcome(outcome);
+      if (!this.#renew(outcome, isRepeat) || renewals === RENEWALS_MAX) return outcome;
     }
   }
 
   /** Call it when the call has ended. */
   end(): void {
-    this.#id?.session.end(this.#id.number);
+    this.#id?.session.end(this.#id.number, !this.#hasOutcome);
     this.#id = null;
+  }
+
+  /** Waits for the fence, up to the request's timeout. */
+  async #passesFence(fence: Promise<unknown>): Promise<boolean> {
+    const { options } = this.#ids;
+    const { signal, timeoutMs = options.timeoutMs } = this.#request.options;
+    const ended = signal === undefined ? options.closed : [signal, options.closed];
+    await pause(options.clock, timeoutMs === 0 ? Infinity : timeoutMs, ended, fence);
+    return this.#fence === null;
   }
 
   #header(position: number): string {
