@@ -71,7 +71,11 @@ async function start(options: ClientOptions = {}, featureLevel: 0 | 4 = 4) {
 
 test.each<[string, (client: Client) => Promise<unknown>, unknown]>([
   ["create", (client) => client.keys.create("/b", "v"), { action: "create", node: { value: "v" } }],
-  ["a swap", (client) => client.keys.set("/a", "v", { prevValue: "old" }), { prevNode: { value: "old" } }],
+  [
+    "a swap",
+    (client) => client.keys.set("/a", "v", { prevValue: "old", ttl: null }),
+    { prevNode: { value: "old" } },
+  ],
   ["delete", (client) => client.keys.delete("/a"), { prevNode: { value: "old" } }],
   [
     "a transaction",
@@ -181,6 +185,17 @@ test("a late copy of a cancelled write does not overwrite the next write while a
   await deliver({ signal: new AbortController().signal });
 
   expect((await server.client.keys.get("/a")).node.value).toBe("later");
+});
+
+test("the read that precedes a swap is retried for as long as a write", async () => {
+  const { server, client, network } = await start();
+  await client.keys.set("/a", "old");
+  network.faults = Array.from({ length: 10 }, () => refuse);
+
+  await client.keys.compareAndSwap("/a", "new", { prevValue: "old" });
+
+  expect(network.faults).toEqual([]);
+  expect((await server.client.keys.get("/a")).node.value).toBe("new");
 });
 
 test.each([
