@@ -137,7 +137,7 @@ test("each library that depends on the shared package bundles it, and imports on
 });
 
 test.each(["packages/raft", "packages/store"])("%s imports only pure shared modules", (folder) => {
-  const pure = ["assert", "byte-strings", "contender-keys", "error-message"].map(
+  const pure = ["assert", "byte-strings", "contender-keys", "error-message", "outcome-window"].map(
     (name) => `${SHARED}/${name}`,
   );
   const impure = sourceImports(join(ROOT, folder)).filter(

@@ -140,6 +140,15 @@ test("a counter keeps its TTL", async () => {
   expect((await read()).expiration).toBe(node.expiration);
 });
 
+test("a counter keeps its lease", async () => {
+  const { client, keys, read } = await start();
+  const lease = await client.lease({ ttl: 60 });
+  await keys.set("/a", "1", { lease });
+
+  expect(await new Counter(client, "/a").add(1)).toBe(2);
+  expect((await read()).lease).toBe(lease.id);
+});
+
 test("a user who may only write must name the expiry", async () => {
   const { server, client, keys } = await start();
   await keys.set("/a", "1");

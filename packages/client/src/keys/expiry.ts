@@ -85,7 +85,11 @@ export async function updateWithExpiry(
 }
 
 /** Reads a key linearizably. A v2 read does not show leases, but a server without transactions has none. */
-async function readWithLease(reader: Reader, key: string, limits: RequestOptions): Promise<Node | null> {
+export async function readWithLease(
+  reader: Reader,
+  key: string,
+  limits: RequestOptions,
+): Promise<Node | null> {
   const options = { ...limits, stale: false, precedesWrite: true } as const;
   try {
     const [node = null] = await reader.getMany([key], options).catch(async (error: unknown) => {

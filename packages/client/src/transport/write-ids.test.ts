@@ -1,4 +1,5 @@
 import { expect, onTestFinished, test } from "vitest";
+import { collect } from "../../test/support/scripted-server.ts";
 import { SimulatedTime } from "../../test/support/simulation.ts";
 import { Client, ClientError } from "../index.ts";
 import type { ClientOptions, Transport } from "../index.ts";
@@ -14,7 +15,7 @@ type Fault = (forward: Forward, request: TransportRequest) => Promise<TransportR
 const ID = "x-kv-write-id";
 
 const lose: Fault = async (forward) => {
-  await Array.fromAsync((await forward()).body);
+  await collect((await forward()).body);
   throw new Error("reset");
 };
 const refuse: Fault = () => Promise.reject(new ClientError("E_UNREACHABLE", "refused"));

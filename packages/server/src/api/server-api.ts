@@ -254,6 +254,8 @@ export interface MemberServer extends BaseServer {
   readonly featureLevel: number;
   /** @internal Whether the v3 API is served, and a file moves to `~value` if its key gets children. False at level 1. */
   readonly hasV3Api: boolean;
+  /** @internal The position of the session table, sent as `X-Kv-Write`. Null if the cluster accepts no write IDs. */
+  readonly writePosition: number | null;
   /** The version of the program that runs this member, such as kvd's own. */
   readonly programVersion: string | undefined;
   readonly leases: LeaseService;

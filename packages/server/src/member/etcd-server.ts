@@ -3,6 +3,7 @@
 import { NONE, type NodeId } from "@kv/raft";
 import type { HttpHandler } from "@kv/rafthttp";
 import { ErrorCode, EtcdError, type NodeFields, type StoreStats } from "@kv/store";
+import { SESSIONS_LEVEL } from "@kv/store/internal";
 import type { FileService } from "../api/files-api.ts";
 import type { LocalState } from "../api/local-state.ts";
 import type { Maintenance } from "../api/maintenance-api.ts";
@@ -249,6 +250,11 @@ export class EtcdServer implements MemberServer, AsyncDisposable {
 
   get mode(): MemberServer["mode"] {
     return this.#stack.cluster.featureLevel === 0 ? "etcd" : "kv";
+  }
+
+  /** @internal */
+  get writePosition(): number | null {
+    return this.featureLevel >= SESSIONS_LEVEL ? this.#stack.store.sessions.position : null;
   }
 
   /** @internal */

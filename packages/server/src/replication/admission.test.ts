@@ -80,6 +80,7 @@ function memberOf(id: number, cluster: { nowMs: number; hasLeader: boolean }) {
     {
       store,
       cluster: new Cluster(parseNodeId("c"), store, options),
+      now: () => 0,
       ids,
       requests: proposals,
       membership: { settle() {} },

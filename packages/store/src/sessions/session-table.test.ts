@@ -1,3 +1,4 @@
+import { text } from "node:stream/consumers";
 import * as fc from "fast-check";
 import { expect, onTestFinished, test } from "vitest";
 import { Store } from "../store.ts";
@@ -190,7 +191,7 @@ test("the state hash covers the outcomes as of the view", async () => {
   const frozen = store.freezeRaw();
   store.sessions.record({ ...BARE, number: 2, firstPending: 2 }, "second", 1, 0);
 
-  const chunks = await Array.fromAsync(frozen.encode({ pause: () => Promise.resolve(), stateOnly: true }));
+  const state = await text(frozen.encode({ pause: () => Promise.resolve(), stateOnly: true }));
 
-  expect(Buffer.concat(chunks).toString()).toMatch(/"Number":1,[^}]*"Outcome":"first"}]$/);
+  expect(state).toMatch(/"Number":1,[^}]*"Outcome":"first"}]$/);
 });

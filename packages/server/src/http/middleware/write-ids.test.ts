@@ -147,7 +147,7 @@ describe.each([
       expect(repeats.map(({ state }) => state)).toEqual(["repeated", "repeated", "repeated"]);
       for (const { reply } of repeats) expect(reply).toEqual(first?.reply);
       expect(api.server.etcdIndex).toBe(etcdIndex);
-      expect(api.server.leases.local.size).toBeLessThanOrEqual(2);
+      expect(api.server.leases.local.all().length).toBeLessThanOrEqual(2);
     },
   );
 });
@@ -352,7 +352,7 @@ test("the table takes its memory from the event history, and not from the keys",
   const { api, send } = await start();
   await api.txn({ writes: [set("/a", { value: "x".repeat(60_000) })] });
   const { store } = api.server.localState;
-  const before = api.server.metrics().memory.used;
+  const before = api.server.metrics().memory!.used;
 
   for (let id = 0; id < 10; id++)
     await send("POST /kv/txn", {
@@ -360,7 +360,7 @@ test("the table takes its memory from the event history, and not from the keys",
       body: { checks: [CHECK], reads: [{ key: "/a" }], writes: [set("/b")] },
     });
 
-  const after = api.server.metrics().memory.used;
+  const after = api.server.metrics().memory!.used;
   expect(store.sessions.sizeBytes).toBeGreaterThan(1_200_000);
   expect(after.keysBytes).toBe(before.keysBytes);
   expect(after.historyBytes).toBe(before.historyBytes + store.sessions.sizeBytes);

@@ -59,16 +59,16 @@ export function withWriteIds(
     const text = isRead && path !== "/kv/features" ? undefined : writeIdIn(request);
     if (text === undefined) return handler(request);
     if (isRead) {
-      if (server.mode === "gateway" || server.featureLevel < SESSIONS_LEVEL) return handler(request);
+      if (server.mode === "gateway" || server.writePosition === null) return handler(request);
       return Promise.resolve(handler(request)).then((response) => withState(server, response, ""));
     }
     if (server.mode === "gateway" || !SUPPORTED_PATHS.test(path))
       return keyErrorResponse(new KvError(KvErrorCode.Unsupported, "a write ID"), server.clusterId);
-    if (server.featureLevel >= SESSIONS_LEVEL) return serve(server, request, text);
+    if (server.writePosition !== null) return serve(server, request, text);
     // This member may lag behind the one that has announced the level to the client.
     return orError(server, async () => {
       await server.readBarrier(request);
-      if (server.featureLevel >= SESSIONS_LEVEL) return serve(server, request, text);
+      if (server.writePosition !== null) return serve(server, request, text);
       const cause = `a write ID requires feature level ${SESSIONS_LEVEL}`;
       return keyErrorResponse(
         new KvError(KvErrorCode.LevelTooLow, cause, server.etcdIndex),
@@ -148,8 +148,7 @@ async function repeat(copy: Copy, { content }: StoredOutcome, isDenied: boolean)
 
 function withState(server: MemberServer, response: HttpResponse, state: string): HttpResponse {
   const { status, headers, body } = response;
-  const { position } = server.localState.store.sessions;
-  return { status, headers: [...headers, [WRITE_HEADER, `${position}${state}`]], body };
+  return { status, headers: [...headers, [WRITE_HEADER, `${server.writePosition}${state}`]], body };
 }
 
 /** Turns a timeout or a shutdown into its response. */

@@ -1,10 +1,9 @@
 // HTTP handler for /v2/keys: parses the request, passes it to the server and serializes the result. Local
 // reads respond synchronously, and requests that go through raft return a promise. Hot path.
 
-import { isBudgeted, Upload } from "@kv/http/internal";
 import { ErrorCode, EtcdError, type Listing, type StoreEvent } from "@kv/store";
-import { errorStatus, fromBodyError } from "../../../errors/rejection.ts";
-import { HttpBodyError, type HttpHeaders, type HttpRequest, type HttpResponse } from "@kv/rafthttp/http";
+import { errorStatus } from "../../../errors/rejection.ts";
+import type { HttpHeaders, HttpRequest, HttpResponse } from "@kv/rafthttp/http";
 import { audit } from "../../../auth/access/audit-record.ts";
 import type { Authorizer } from "../../../auth/authorizer.ts";
 import { unauthorized } from "../../call/caller.ts";
@@ -22,15 +21,13 @@ import {
   keyErrorResponse,
   methodNotAllowed,
 } from "../../encoding/responses.ts";
-import { hasBody, drainBody } from "../../call/drain-body.ts";
 import { needsBarrier, writeBarrier } from "../../call/write-barrier.ts";
 import { auditKey, auditWrite } from "./key-audit.ts";
-import { invalidForm } from "./key-form.ts";
+import { BodyReader } from "./body-reader.ts";
 import { KeyMetrics, type KeyMethodMetrics } from "./key-metrics.ts";
 import { Listings } from "./listings.ts";
 import { LargeValues } from "./large-values.ts";
 import { getFastPath } from "./get-fast-path.ts";
-import { parseMediaType } from "./media-type.ts";
 import {
   isLongKeyRequest,
   parseInSlices,
@@ -44,16 +41,11 @@ import { runSliced } from "../../../scheduling/time-slicing.ts";
 import { Reauthorizer } from "../../../streams/reauthorizer.ts";
 import { FanOut } from "./fan-out.ts";
 import { resultOfRepeat } from "./repeated-write.ts";
-import { identifyIfStalled } from "./stalled-form.ts";
 import { successHeaders } from "./success-headers.ts";
 import { WatchBody } from "./watch.ts";
 import { errorWithoutValues, eventWithoutValues } from "./without-values.ts";
 import { keyEventJsonWithoutNodes } from "./write-key-event.ts";
 
-/** Maximum size of a form body. */
-const FORM_SIZE_MAX_BYTES = 10_485_760;
-
-const FORM_TYPE = "application/x-www-form-urlencoded";
 const HEARTBEAT = { isRecorded: false };
 const ALLOW = "HEAD,GET,PUT,POST,DELETE";
 
@@ -69,6 +61,7 @@ export class KeysHandler {
   readonly #deps: KeysDeps;
   readonly #authorizer: Authorizer;
   readonly #readers: ReaderBudget;
+  readonly #bodies: BodyReader;
   readonly #fanOut = new FanOut();
   readonly #reauthorizer: Reauthorizer;
   #largeValues = new LargeValues();
@@ -87,6 +80,7 @@ export class KeysHandler {
     this.#reauthorizer = new Reauthorizer(server.localState);
     this.#deps = deps;
     this.#authorizer = authorizer;
+    this.#bodies = new BodyReader(authorizer, this.#run.bind(this), this.#reject.bind(this));
     this.#metrics = deps.metrics ?? new KeyMetrics();
     this.#clusterId = clusterIdHeader(server.clusterId);
     this.#successHeaders = successHeaders(server);
@@ -104,90 +98,13 @@ export class KeysHandler {
       case "HEAD":
         return this.#run(request, request.method, key, null);
       case "DELETE":
-        return this.#runWithoutForm(request, request.method, key);
+        return this.#bodies.withoutForm(request, request.method, key);
       case "PUT":
       case "POST":
-        return this.#runWithForm(request, request.method, key);
+        return this.#bodies.withForm(request, request.method, key);
       default:
         return methodNotAllowed(ALLOW);
     }
-  }
-
-  /** Parses the body only if it is a form. Rejects a malformed Content-Type. */
-  #runWithForm(request: HttpRequest, method: KeyMethod, key: string): HttpResponse | Promise<HttpResponse> {
-    const contentType = request.header("content-type") ?? "";
-    if (contentType === FORM_TYPE) return this.#readForm(request, method, key);
-    if (contentType === "") return this.#runWithoutForm(request, method, key);
-    const media = parseMediaType(contentType);
-    if (media.error !== null) return this.#reject(invalidForm(media.error));
-    return media.type === FORM_TYPE
-      ? this.#readForm(request, method, key)
-      : this.#runWithoutForm(request, method, key);
-  }
-
-  /** Ignores the body but waits for its end, so that a truncated request is not executed. */
-  #runWithoutForm(
-    request: HttpRequest,
-    method: KeyMethod,
-    key: string,
-  ): HttpResponse | Promise<HttpResponse> {
-    if (!hasBody(request)) return this.#run(request, method, key, null);
-    return this.#runLater(request, method, key, async () => {
-      await drainBody(request);
-      return null;
-    });
-  }
-
-  /** Checks write permission before reading a body that may be large. */
-  async #runLater(
-    request: HttpRequest,
-    method: KeyMethod,
-    key: string,
-    body: () => string | null | Promise<string | null>,
-  ): Promise<HttpResponse> {
-    try {
-      // This is the minimum permission: any broader one, such as recursive write, implies it.
-      const access = { key, isWrite: true, recursive: false };
-      if (!(await this.#authorizer.mayAccess(request.header("authorization"), access, request)))
-        return await this.#reject(unauthorized());
-    } catch (error) {
-      return this.#reject(error);
-    }
-    let form: string | null;
-    try {
-      form = await body();
-    } catch (error) {
-      return this.#rejectForm(error);
-    }
-    return this.#run(request, method, key, form);
-  }
-
-  /** Reads the form, synchronously if it arrived with the head, as most do. */
-  #readForm(request: HttpRequest, method: KeyMethod, key: string): HttpResponse | Promise<HttpResponse> {
-    if (isBudgeted(request)) return this.#readLargeForm(request, method, key);
-    let form: string | Promise<string>;
-    try {
-      form = request.latin1(FORM_SIZE_MAX_BYTES);
-    } catch (error) {
-      return this.#rejectForm(error);
-    }
-    if (typeof form === "string") return this.#run(request, method, key, form);
-    if (this.#authorizer.isEnabled) identifyIfStalled(request, form, this.#authorizer);
-    return form.then(this.#run.bind(this, request, method, key), this.#rejectForm.bind(this));
-  }
-
-  #readLargeForm(request: HttpRequest, method: KeyMethod, key: string): Promise<HttpResponse> {
-    const upload = new Upload(request, FORM_SIZE_MAX_BYTES);
-    return this.#runLater(request, method, key, () => upload.latin1()).finally(() => upload.release());
-  }
-
-  #rejectForm(cause: unknown): HttpResponse | Promise<HttpResponse> {
-    const error = fromBodyError(cause);
-    if (error instanceof HttpBodyError && error.code === "too_large") {
-      return this.#reject(invalidForm("http: POST too large"));
-    }
-    if (error instanceof EtcdError) return this.#reject(error);
-    throw error; // the client has disconnected
   }
 
   #run(
