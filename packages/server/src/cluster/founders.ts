@@ -10,9 +10,11 @@
 import type { NodeId } from "@kv/raft";
 import type { Store } from "@kv/store";
 import { BASE_LEVEL, MAX_FEATURE_LEVEL, type SelectedLevel } from "../config/feature-level.ts";
-import type { Founding } from "../replication/bootstrapped.ts";
 import { attributesPath, REMOVED, storedMembers } from "./cluster.ts";
 import { parseJsonObject } from "./member.ts";
+
+/** How a cluster was created. `auto` has verified that all members run kvd, and `new` also works with etcd. @internal */
+export type Founding = "new" | "auto";
 
 /**
  * The level that a leader raises the cluster to without a request, or 0 for none. It is `pending` until every founder

@@ -102,7 +102,7 @@ export function settingChecks(
     {
       code: "upgrade-blocked",
       severity: "warn",
-      message: "--feature-level=4 cannot raise the feature level yet",
+      message: "the feature level cannot be raised to 4 yet",
       test({ server }) {
         const reason = requestsNewest && server.featureLevel < MAX_FEATURE_LEVEL ? obstacle() : null;
         blockedPolls = reason === null ? 0 : blockedPolls + 1;

@@ -2,6 +2,7 @@
 
 import type { BootstrapPeer, MemoryStorage, NodeId } from "@kv/raft";
 import type { Store } from "@kv/store";
+import type { Founding } from "../cluster/founders.ts";
 import type { Member } from "../api/server-api.ts";
 import type { MemberStorage } from "./disk/storage.ts";
 import type { ServerConfig } from "../config/config.ts";
@@ -17,9 +18,6 @@ export interface StartPlan {
   /** Members that are known before the raft log names them, from --initial-cluster or a running cluster. */
   readonly known: readonly Member[];
 }
-
-/** How a cluster was created. `auto` has verified that all members run kvd, and `new` also works with etcd. @internal */
-export type Founding = "new" | "auto";
 
 /** The state that a member starts from. */
 export interface Bootstrapped extends StartPlan {

@@ -11,7 +11,7 @@ import { BASE_LEVEL, featureLevelOf } from "../config/feature-level.ts";
 import { clusterVersionIn } from "../entries/summary.ts";
 import { VERSION_PATH } from "../entries/v2/request.ts";
 import { StartError } from "../errors/fatal-errors.ts";
-import type { Founding } from "../replication/bootstrapped.ts";
+import type { Founding } from "../cluster/founders.ts";
 import type { StartContext } from "./context.ts";
 import { marker } from "../datadir/markers.ts";
 
