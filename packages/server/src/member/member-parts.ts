@@ -11,6 +11,7 @@ import { peerHandler } from "../http/peer-handler.ts";
 import { FileReach } from "../maintenance/file-reach.ts";
 import { FileServer } from "../maintenance/file-server.ts";
 import type { MemberMaintenance } from "../maintenance/maintenance.ts";
+import { waitsForFounders } from "../replication/bootstrapped.ts";
 import type { RaftStack } from "../replication/raft-stack.ts";
 import { applyStallDetector } from "../streams/apply-stall.ts";
 import type { MemberUsage } from "../usage/member-usage.ts";
@@ -42,11 +43,12 @@ export function openFiles(
   };
 }
 
-export function createReadiness({ config, clock }: MemberContext, stack: RaftStack): StartReadiness {
+export function createReadiness({ config, started, clock }: MemberContext, stack: RaftStack): StartReadiness {
   return new StartReadiness({
     clock,
     timeoutMs: requestTimeoutMs(config),
-    leaderlessTimeoutMs: 2 * config.electionMs,
+    // All founders are present, so a slow first election is no reason to serve an empty store at level 0.
+    leaderlessTimeoutMs: waitsForFounders(config, started) ? requestTimeoutMs(config) : 2 * config.electionMs,
     hasLeader: () => stack.leadership.leader !== NONE,
     hasOwnState: () => stack.hasOwnState,
     isSuspended: () => stack.firstContact?.isWaiting === true,

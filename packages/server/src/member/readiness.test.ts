@@ -4,7 +4,7 @@ import { StartReadiness } from "./readiness.ts";
 
 const never = new AbortController().signal;
 
-function starting(state: { hasLeader: boolean; hasOwnState: boolean }) {
+function starting(state: { hasLeader: boolean; hasOwnState: boolean; isSuspended?: boolean }) {
   const clock = new ManualClock();
   const readiness = new StartReadiness({
     clock,
@@ -12,6 +12,7 @@ function starting(state: { hasLeader: boolean; hasOwnState: boolean }) {
     leaderlessTimeoutMs: 2_000,
     hasLeader: () => state.hasLeader,
     hasOwnState: () => state.hasOwnState,
+    isSuspended: () => state.isSuspended === true,
   });
   const outcomes: Record<string, string | null> = {};
   const request = async (name: string, need: "state" | "log", signal = never): Promise<void> => {
@@ -102,4 +103,16 @@ test("stop rejects waiting and later requests", async () => {
     before: "etcdserver: server stopped",
     after: "etcdserver: server stopped",
   });
+});
+
+test("the wait for a leader begins when a suspension ends", async () => {
+  const state = { hasLeader: false, hasOwnState: true, isSuspended: true };
+  const { readiness, pass } = starting(state);
+  await pass(10_000);
+  state.isSuspended = false;
+
+  await pass(1_900);
+  expect(readiness.mayRead).toBe(false);
+  await pass(100);
+  expect(readiness.mayRead).toBe(true);
 });

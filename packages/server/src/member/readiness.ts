@@ -36,7 +36,8 @@ export class StartReadiness implements Readiness {
   readonly #deps: StartReadinessDeps;
   readonly #waiting = new Set<Waiting>();
   readonly #cancel: () => void;
-  readonly #startMs: number;
+  /** When the member started, or was last suspended. */
+  #startMs: number;
   #lastLeaderMs: number;
   #mayRead = false;
   #isStopped = false;
@@ -91,6 +92,8 @@ export class StartReadiness implements Readiness {
   #sweep(): void {
     const { clock, timeoutMs } = this.#deps;
     const nowMs = clock.now();
+    // A suspended member cannot have found a leader, so that time does not count.
+    if (this.#deps.isSuspended?.() === true) this.#startMs = this.#lastLeaderMs = nowMs;
     if (this.#deps.hasLeader()) this.#lastLeaderMs = nowMs;
     if (!this.#mayRead && this.#mayServeLocally(nowMs) && this.#deps.hasOwnState()) {
       this.#mayRead = true;
