@@ -116,7 +116,7 @@ describe("against a server", () => {
     ["set /k new --swap-with-value old", 1, "keep it with --keep-ttl"],
     ["set /k new --keep-ttl", 1, "--keep-ttl needs"],
     ["update /k new --keep-ttl --ttl 5", 1, "--keep-ttl cannot be used"],
-    ["update /k new --ttl 10000000000", 4, "ttl must be"],
+    ["update /k new --ttl 10000000000", 1, "ttl must be"],
     ["updatedir /k", 1, "--ttl required"],
   ])("%s fails and changes nothing", async (line, exitCode, message) => {
     const { node } = await server.client.keys.set("/k", "old", { ttl: 600 });

@@ -8,7 +8,7 @@ test("writes as guest where allowed, and tries each denied directory only once",
   const transport: Transport = {
     send: async ({ path, headers }) => {
       const who = "authorization" in headers ? "root" : "guest";
-      requests.push(`${who} ${path.replace("/v2/keys", "")}`);
+      if (path.startsWith("/v2/")) requests.push(`${who} ${path.replace("/v2/keys", "")}`);
       const isAllowed = who === "root" || path.includes("/open/");
       const reply = isAllowed
         ? { action: "set", node: { key: "/a", value: "v", createdIndex: 1, modifiedIndex: 1 } }

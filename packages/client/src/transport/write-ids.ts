@@ -194,7 +194,9 @@ export class Write {
     const { status } = reply;
     const isTemporary = (status >= 500 && status !== 501) || status === 408 || status === 429;
     if (!isTemporary) return this.#ids.note(reply);
-    return reply.header("x-kv-rejected") === null ? unusable(`${endpoint} answered status ${status}`) : reply;
+    if (reply.header("x-kv-rejected") !== null) return reply;
+    // A proxy that forwards only /v2 may respond like this forever.
+    return this.#ids.isSupported ? unusable(`${endpoint} answered status ${status}`) : null;
   }
 
   /** Notes a response. Returns true if the cluster has rejected the ID itself, and no copy can have had an effect. */

@@ -19,7 +19,7 @@ test.each<[object, string]>([
   [{ ...MINIMAL, heartbeatMs: 0 }, "the option heartbeatMs must be above 0"],
   [{ ...MINIMAL, electionMs: 100 }, "the option electionMs must be at least twice"],
   [{ ...MINIMAL, initialClusterState: "New" }, "the option initialClusterState must be"],
-  [{ ...MINIMAL, initialClusterState: "auto", featureLevel: 0 }, "requires feature level 3"],
+  [{ ...MINIMAL, initialClusterState: "auto", featureLevel: 0 }, "requires a feature level above 0"],
 ])("names a missing or invalid option: %j", async (options, message) => {
   await expect(createServer(options as ServerOptions)).rejects.toThrow(message);
 });

@@ -12,7 +12,7 @@ import { newRequest, VERSION_PATH } from "../entries/v2/request.ts";
 import { memberConfig, startSingle, temporaryDirectory } from "../../test/support/server.ts";
 
 const ID = parseNodeId("a");
-const VERSION = "100.4.0";
+const VERSION = "100.5.0";
 const FIELDS = { code: "newer-kvd-required", clusterVersion: VERSION };
 const SET_VERSION = { ...newRequest("PUT", VERSION_PATH), val: VERSION };
 
