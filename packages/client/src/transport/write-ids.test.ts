@@ -25,6 +25,14 @@ function reply(status: number, body: object, headers: Record<string, string> = {
   return async () => ({ status, header: (name) => headers[name] ?? null, body: new Response(text).body! });
 }
 
+/** Applies the write, and replaces its response. */
+function applyThen(fault: Fault): Fault {
+  return async (forward, request) => {
+    await collect((await forward()).body);
+    return fault(forward, request);
+  };
+}
+
 /** A client of a real member. Its backoff takes no time, and `time` shows how long it would have taken. */
 async function start(options: ClientOptions = {}, featureLevel: 0 | 4 = 4) {
   const server = await startTestServer({ featureLevel });
@@ -33,6 +41,7 @@ async function start(options: ClientOptions = {}, featureLevel: 0 | 4 = 4) {
     faults: [] as Fault[],
     ids: [] as (string | undefined)[],
     questionCount: 0,
+    questionFaults: [] as Fault[],
     dropsIdAt: "",
   };
   const send: Transport["send"] = (request) => {
@@ -41,8 +50,9 @@ async function start(options: ClientOptions = {}, featureLevel: 0 | 4 = 4) {
     const forward: Forward = (changes) =>
       direct.send({ ...request, endpoint: server.url, headers, ...changes });
     if (request.method === "GET") {
-      if (id !== undefined) network.questionCount++;
-      return forward();
+      if (id === undefined) return forward();
+      network.questionCount++;
+      return network.questionFaults.shift()?.(forward, request) ?? forward();
     }
     network.ids.push(id);
     return network.faults.shift()?.(forward, request) ?? forward();
@@ -211,14 +221,30 @@ test.each([
   expect([network.ids, await count()]).toEqual([[undefined], 1]);
 });
 
-test("sends no repeat through an endpoint that drops the header", async () => {
+test.each<[string, Fault]>([
+  ["a lost response", lose],
+  ["a member's timeout", applyThen(reply(500, { errorCode: 300, message: "no" }, { "x-kv-write": "0" }))],
+  ["a proxy's timeout", applyThen(reply(504, {}))],
+])("after %s, sends no repeat through an endpoint that drops the header", async (_, fault) => {
   const { network, count, append } = await start({ endpoints: ["http://a", "http://b"] });
-  Object.assign(network, { dropsIdAt: "http://b", faults: [lose] });
+  Object.assign(network, { dropsIdAt: "http://b", faults: [fault] });
 
   await append();
 
   expect([network.ids.length, await count()]).toEqual([2, 1]);
 });
+
+test.each([408, 429, 500, 502, 503, 504])(
+  "still uses an ID after status %d from /kv/features",
+  async (status) => {
+    const { network, count, append } = await start();
+    Object.assign(network, { questionFaults: [reply(status, {})], faults: [lose] });
+
+    await append();
+
+    expect([network.ids.map((id) => id !== undefined), await count()]).toEqual([[true, true], 1]);
+  },
+);
 
 test("notices an upgrade within ten seconds", async () => {
   const { client, network, time, append } = await start({}, 0);

@@ -237,3 +237,29 @@ test.each([
     expect(gateOf(SMALL_HEAP).gate.isNegligible(request, pendingCount)).toBe(expected);
   },
 );
+
+test.each([0.25, 0.5, 0.7])(
+  "the event history makes way for a session table that takes %d of their area",
+  (ratio) => {
+    const member = new TestMember(SMALL_CONTAINER);
+    const { store, budget } = member;
+    const { historyBytes } = budget.limit;
+    const write = {
+      session: "s",
+      number: 1,
+      firstPending: 1,
+      since: null,
+      user: null,
+      headSum: 0,
+      bodySum: 0,
+    };
+    store.sessions.record(write, "", Math.floor(ratio * historyBytes), 0);
+
+    budget.fitHistory();
+    for (let count = 0; count < 500; count++) member.write("/1/a", String(count).padEnd(20_000));
+
+    expect(store.sessions.sizeBytes).toBeGreaterThan(ratio * historyBytes);
+    expect(store.historyBytes).toBeGreaterThan(0);
+    expect(store.historyBytes + store.sessions.sizeBytes).toBeLessThanOrEqual(historyBytes);
+  },
+);

@@ -162,6 +162,26 @@ test.each<[Partial<WriteId>, boolean]>([
   expect(found).toEqual(matches ? expect.objectContaining({ content: "secret" }) : "conflict");
 });
 
+test("a session belongs to the first user or guest that writes in it, also after a snapshot", async () => {
+  const write = fc.record({ user: fc.constantFrom(null, "", "alice", "bob"), isRestored: fc.boolean() });
+  await fc.assert(
+    fc.property(fc.array(write), (writes) => {
+      let store = newStore();
+      let owner: string | null = null;
+      for (const [number, { user, isRestored }] of writes.entries()) {
+        const id = { ...BARE, number, firstPending: 0, user };
+        const isForeign: boolean = owner !== null && user !== null && user !== owner;
+        expect(store.sessions.find(id)).toBe(isForeign ? "conflict" : null);
+        if (isForeign) continue;
+        store.sessions.record(id, "", 1, 0);
+        owner ??= user;
+        if (isRestored) store = restored(store.freezeRaw());
+        store.checkInvariants();
+      }
+    }),
+  );
+});
+
 test.each<[string, (store: Store) => Store]>([
   ["skipTo", (store) => (store.skipTo(store.index), store)],
   ["a view with another index", (store) => restored(store.freezeRaw(store.index + 1))],

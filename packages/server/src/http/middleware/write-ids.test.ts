@@ -1,7 +1,9 @@
+import { REJECTION_HEADER } from "@kv/http/internal/runtime";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { useCheapBcrypt } from "../../../test/support/cheap-bcrypt.ts";
-import { set, TestApi } from "../../../test/support/http/api.ts";
+import { routeDepsOf, set, TestApi } from "../../../test/support/http/api.ts";
 import { bodyOf, fakeRequest, headerOf } from "../../../test/support/http/fake-request.ts";
+import { withWriteIds } from "./write-ids.ts";
 
 interface Options {
   readonly id?: string;
@@ -281,6 +283,24 @@ test("a denied guest and a failed login write no entry", async () => {
   expect(api.server.raftIndex).toBe(raftIndex);
 });
 
+test.each([
+  [500, "overloaded"],
+  [500, "unavailable"],
+  [503, "overloaded"],
+  [500, null],
+])("status %d with the rejection %j is temporary, so the next copy is applied", async (status, reason) => {
+  const { api, send } = await start();
+  const headers = reason === null ? [] : [[REJECTION_HEADER, reason] as const];
+  const failing = withWriteIds(api.server, routeDepsOf(api.server), () => ({ status, headers, body: "" }));
+
+  await failing(fakeRequest("PUT", "/v2/keys/a", { headers: { "x-kv-write-id": "id" } }));
+
+  expect(await send("PUT /v2/keys/a", { id: "id" })).toMatchObject({
+    reply: { status: 201 },
+    state: "recorded",
+  });
+});
+
 test("a redirect leaves the ID to the request that follows it", async () => {
   const { api, send } = await start();
 
@@ -320,6 +340,21 @@ test("a copy from an ended session is rejected, with the age of the session's la
   expect(api.server.etcdIndex).toBe(etcdIndex);
 });
 
+test.each(["used", "new"])(
+  "after the table has forgotten an ID, the bare ID %j counts as new",
+  async (id) => {
+    const { api, send } = await start();
+    await send("POST /v2/keys/dir", { id: "used" });
+    const { sessions } = api.server.localState.store;
+    sessions.load(sessions.saveEnded());
+
+    expect(await send("POST /v2/keys/dir", { id })).toMatchObject({
+      reply: { status: 201 },
+      state: "recorded",
+    });
+  },
+);
+
 test("only a question that has the header is confirmed, and a page can send the ID in Accept", async () => {
   const { send } = await start();
   const accept = "*/*; expose=etcd-headers; write-id=s+1+1+0";
@@ -346,6 +381,28 @@ test.each([
   expect(await send(line, { id })).toMatchObject({ json: { errorCode }, position: undefined });
   expect(api.server.peek("/1/a")).toBeNull();
   expect((await send("GET /kv/features", { id: "s" })).position).toBe(level === 0 ? undefined : "0");
+});
+
+const LONG_KEY = `/${"k".repeat(10_000)}`;
+
+test.each([
+  ["a v2 write", `PUT /v2/keys${LONG_KEY}`, "value=new"],
+  ["a previous value", "PUT /v2/keys/a", "value=new"],
+  ["a failed comparison", "PUT /v2/keys/a?prevValue=other", "value=new"],
+  ["a transaction's write", "POST /kv/txn", { writes: [{ op: "delete", key: LONG_KEY }] }],
+  ["a transaction's read", "POST /kv/txn", { reads: [{ key: "/a" }], writes: [set("/b")] }],
+  ["a handler's response", "PUT /v2/auth/roles/r", { role: "r", permissions: { kv: { read: [LONG_KEY] } } }],
+])("the table charges for all the text that it keeps of %s", async (_, line, body) => {
+  const { api, send } = await start();
+  await api.txn({ writes: [set("/a", { value: "x".repeat(10_000) })] });
+
+  await send(line, { id: "id", body });
+
+  const { sessions } = api.server.localState.store;
+  const outcomes = sessions.save().sessions.flatMap((session) => [...session.outcomes]);
+  const { length } = outcomes.map(([, outcome]) => String(outcome?.content)).join("");
+  expect(length).toBeGreaterThan(10_000);
+  expect(sessions.sizeBytes).toBeGreaterThan(length);
 });
 
 test("the table takes its memory from the event history, and not from the keys", async () => {
