@@ -4,7 +4,7 @@
 import type { Agent } from "node:http";
 import type { Socket } from "node:net";
 import type { SecureContextOptions } from "node:tls";
-import { normalizePem } from "@kv/client/internal";
+import { isAbridged, normalizePem } from "@kv/client/internal";
 import type { TlsOptions, Transport, TransportRequest, TransportResponse } from "@kv/client";
 import { trustSystemCas } from "@kv/shared/system-ca";
 import { PROBE_INTERVAL_MS, enableKeepAlive } from "@kv/shared/tcp-keepalive";
@@ -32,6 +32,8 @@ export class HttpTransport implements Transport {
   readonly reportsSending = true;
   /** The cluster ID that each endpoint reported last. */
   readonly clusterIds: Map<string, string> = new Map();
+  /** Called if a response repeats the outcome of a write without its values. */
+  onAbridged: (() => void) | null = null;
   #tls: TlsFiles | null;
   /** Counts the changes of the TLS files. Requests on the previous agents continue. */
   #tlsVersion = 0;
@@ -119,6 +121,7 @@ export class HttpTransport implements Transport {
         };
         const clusterId = header("x-etcd-cluster-id");
         if (clusterId !== null) this.clusterIds.set(endpoint, clusterId);
+        if (isAbridged({ header })) this.onAbridged?.();
         resolve({ status: response.statusCode ?? 0, header, body: response });
       });
       sent.once("socket", (socket) => {

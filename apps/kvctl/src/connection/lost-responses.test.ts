@@ -40,3 +40,13 @@ test("commands print the same and leave the same state if each write loses its f
   expect(plain.results.filter(({ exitCode }) => exitCode !== 0)).toMatchObject([{ argv: commands[1] }]);
   expect(lossy.requestCount).toBeGreaterThanOrEqual(plain.requestCount + commands.length);
 });
+
+test("a previous value that the cluster has not kept is not printed as empty", async () => {
+  await using member = await Object.assign(new TestMember(), { losesResponses: true }).start();
+  await member.client.keys.set("/large", "x".repeat(70_000));
+
+  const { exitCode, stdout, stderr } = await member.run("-o", "json", "rm", "/large");
+
+  expect([exitCode, JSON.parse(stdout).prevNode.value]).toEqual([0, null]);
+  expect(stderr).toContain("the previous values are omitted");
+});

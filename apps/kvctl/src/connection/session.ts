@@ -94,6 +94,8 @@ export async function openSession(options: SessionOptions): Promise<Session> {
   const { failsOver = false, limitsDialing = false, lists = false, writes = false } = options;
   const tls = readTlsFiles(globals);
   const transport = new HttpTransport(tls, globals.proxy, limitsDialing || lists ? globals.timeoutMs : 0);
+  transport.onAbridged = () =>
+    printer.warn("a write's first response was lost, so the previous values are omitted");
   const { timeoutMs, totalTimeoutMs } = lists ? globals.listing : globals;
   const awaitsElection = options.needsQuorum === true && globals.listing.timeoutMs !== globals.timeoutMs;
   const { signal, restart } = deadline(totalTimeoutMs);

@@ -90,8 +90,8 @@ export function attemptsOf(error: unknown): readonly Attempt[] | null {
   return error instanceof ClientError && isConnectionFailure(error) ? error.attempts : null;
 }
 
-function isOutage({ rejection, outcomeUnknown }: EtcdError): boolean {
-  return rejection === undefined ? outcomeUnknown : rejection === "unavailable";
+function isOutage({ rejection, outcomeUnknown, status }: EtcdError): boolean {
+  return rejection === undefined ? outcomeUnknown && status >= 500 : rejection === "unavailable";
 }
 
 /** Reports whether a retry may succeed, by the client's rule. A full store or an exceeded quota is not temporary. */

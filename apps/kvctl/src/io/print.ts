@@ -191,7 +191,13 @@ function formatExtended({ action, node, prevNode, etcdIndex }: KeyResult): strin
 }
 
 function formatJson({ action, node, prevNode }: KeyResult): string {
-  const event = { action, node: jsonNode(node), prevNode: prevNode === null ? null : jsonNode(prevNode) };
+  // The server withholds a value that the user may not read, or a large one from a repeated write.
+  const withheld = prevNode?.dir === false && prevNode.value === null ? { value: null } : {};
+  const event = {
+    action,
+    node: jsonNode(node),
+    prevNode: prevNode && { ...jsonNode(prevNode), ...withheld },
+  };
   // Match etcdctl's JSON encoder, which makes the output safe to embed in HTML and JavaScript.
   return JSON.stringify(event).replaceAll(/[<>&\u2028\u2029]/g, unicodeEscape);
 }

@@ -1,7 +1,7 @@
 import { expect, onTestFinished, test } from "vitest";
 import { collect } from "../../test/support/scripted-server.ts";
 import { SimulatedTime } from "../../test/support/simulation.ts";
-import { Client, ClientError } from "../index.ts";
+import { Client, ClientError, Queue } from "../index.ts";
 import type { ClientOptions, Transport } from "../index.ts";
 import { startTestServer } from "../testing/index.ts";
 import { FetchTransport } from "./fetch-transport.ts";
@@ -324,4 +324,17 @@ test("a copy that a browser resends gets the first one's result", async () => {
   network.faults = [(forward) => forward().then(() => forward())];
 
   expect(await client.keys.create("/a", "v")).toMatchObject({ action: "create" });
+});
+
+test("a consumer takes a large item although the claim's response is lost", async () => {
+  const { server, client, network } = await start();
+  const value = "x".repeat(70_000);
+  await new Queue(server.client, "/q", { ttl: 600 }).put(value);
+  network.faults = [lose];
+
+  const item = await new Queue(client, "/q", { ttl: 600 }).take();
+
+  expect([item.value === value, network.faults]).toEqual([true, []]);
+  await item.done();
+  expect((await server.client.keys.get("/q/items")).node.nodes ?? []).toEqual([]);
 });

@@ -38,7 +38,7 @@ export function isOutcome({ header }: ApiResponse): boolean {
 }
 
 /** Returns whether a response repeats an outcome without its values. */
-export function isAbridged({ header }: ApiResponse): boolean {
+export function isAbridged({ header }: Pick<ApiResponse, "header">): boolean {
   return header(WRITE_HEADER)?.endsWith(" abridged") === true;
 }
 
@@ -177,7 +177,7 @@ export class Write {
   }
 
   /** Returns the endpoint's position, or null if it ignores IDs, or else the outcome of the attempt. */
-  async #ask(endpoint: string): Promise<number | null | ApiResponse | Failure> {
+  async #ask(endpoint: string, isFirst = true): Promise<number | null | ApiResponse | Failure> {
     const { attempts, session } = this.#ids;
     const question = {
       method: "GET",
@@ -195,8 +195,9 @@ export class Write {
     const isTemporary = (status >= 500 && status !== 501) || status === 408 || status === 429;
     if (!isTemporary) return this.#ids.note(reply);
     if (reply.header("x-kv-rejected") !== null) return reply;
-    // A proxy that forwards only /v2 may respond like this forever.
-    return this.#ids.isSupported ? unusable(`${endpoint} answered status ${status}`) : null;
+    if (this.#ids.isSupported) return unusable(`${endpoint} answered status ${status}`);
+    // A load balancer sends a second question to another member, but a proxy that forwards only /v2 fails forever.
+    return isFirst ? this.#ask(endpoint, false) : null;
   }
 
   /** Notes a response. Returns true if the cluster has rejected the ID itself, and no copy can have had an effect. */

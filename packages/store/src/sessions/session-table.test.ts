@@ -42,11 +42,11 @@ function pass(table: SessionTable, fromMs: number, durationMs: number): void {
 const step = fc.record({
   kind: fc.constantFrom("begin", "begin", "deliver", "deliver", "deliver", "end", "tick", "snapshot"),
   pick: fc.nat(),
-  sizeBytes: fc.integer({ min: 1, max: 600 }),
+  sizeBytes: fc.integer({ min: 2_000, max: 6_000 }),
 });
 
 test("applies no write twice, whatever the table forgets, and a snapshot changes no decision", async () => {
-  lowerLimits({ sessionBytes: 1_500, outcomeBytes: 1_000, idleMs: 3_000 });
+  lowerLimits({ sessionBytes: 1_500, outcomeBytes: 9_000, idleMs: 3_000 });
   await fc.assert(
     fc.property(fc.array(step, { maxLength: 150, size: "max" }), (steps) => {
       const reference = newStore();
@@ -71,7 +71,7 @@ test("applies no write twice, whatever the table forgets, and a snapshot changes
         } else if (kind === "end") client.pending.delete(Math.min(...client.pending));
         else if (kind === "snapshot") copy = restored(copy.freezeWithLog());
         else if (kind === "tick") {
-          timeMs += 3 * sizeBytes;
+          timeMs += sizeBytes % 1_800;
           for (const { sessions } of [reference, copy]) sessions.advanceClock(timeMs);
         } else if (write !== undefined) {
           const content = `"${write.session}\\${write.number}`;
@@ -119,6 +119,17 @@ test("a session that loses its outcomes still accepts its other writes", () => {
     "forgotten",
     null,
   ]);
+});
+
+test("large outcomes displace only each other", () => {
+  const table = new SessionTable();
+  const [small, large] = [BARE, { ...BARE, number: 2 }];
+  table.record(small, "small", 4_096, 0);
+  table.record(large, "large", 4_097, 0);
+
+  table.record({ ...BARE, session: "other" }, "", SESSION_LIMITS.outcomeBytes, 0);
+
+  expect([table.find(small), table.find(large)]).toMatchObject([{ content: "small" }, "forgotten"]);
 });
 
 test("a session that outlives others accepts a write from before their end", () => {

@@ -2,7 +2,8 @@
 //
 // The table never rejects a write for lack of space. It forgets instead, least recently used first:
 //
-// 1. If the outcomes exceed their limit, a session loses its outcomes but keeps their numbers.
+// 1. If the outcomes exceed their limit, a session loses its outcomes but keeps their numbers. Large outcomes have a
+//    limit of their own, so that a few of them cannot displace all others.
 // 2. If the sessions exceed theirs, or one is idle, a session ends, and `horizon` moves past its last write.
 //
 // A write carries a position that its client had seen before it first sent the write. Each copy of it is therefore applied
@@ -20,12 +21,15 @@ export const SESSIONS_LEVEL = 4;
 export const SESSION_LIMITS: Readonly<Record<"idleMs" | "sessionBytes" | "outcomeBytes", number>> = {
   idleMs: 10 * 60_000,
   sessionBytes: 8 * 1024 * 1024,
+  /** For the small outcomes, and again for the large ones. */
   outcomeBytes: 8 * 1024 * 1024,
 };
 
 /** The estimated memory of a session without its texts, and of each of its numbers. */
 const SESSION_BYTES = 384;
 const NUMBER_BYTES = 64;
+
+const SMALL_OUTCOME_MAX_BYTES = 4_096;
 
 /** One step of the clock counts for at most this, so that a jump of the leader's clock ends no session. */
 const CLOCK_STEP_MAX_MS = 1_000;
@@ -97,6 +101,13 @@ interface Session extends OutcomeWindow<StoredOutcome | null>, Linked<Session> {
   localMs: number | null;
 }
 
+/** The small outcomes, or the large ones. */
+interface Pool {
+  sizeBytes: number;
+  /** No session with an earlier last write has an outcome in the pool. */
+  oldest: Session | null;
+}
+
 export const NO_SESSIONS: SavedSessions = {
   position: 0,
   horizon: 0,
@@ -112,8 +123,10 @@ export class SessionTable {
   readonly #byId = new Map<string, Session>();
   /** Ordered by `position`, which is above `#horizon` for all. */
   #byUse = new LinkedList<Session>();
-  /** No earlier session in `#byUse` has an outcome. */
-  #oldestWithOutcomes: Session | null = null;
+  readonly #pools: readonly [small: Pool, large: Pool] = [
+    { sizeBytes: 0, oldest: null },
+    { sizeBytes: 0, oldest: null },
+  ];
   #position = 0;
   /** Invariant: at most `#position`, and at least the position of every write of an ended session. */
   #horizon = 0;
@@ -121,7 +134,6 @@ export class SessionTable {
   #clockMs = 0;
   #steppedAtMs = 0;
   #sessionBytes = 0;
-  #outcomeBytes = 0;
 
   /** Rises with each recorded outcome, and never falls. */
   get position(): number {
@@ -133,9 +145,9 @@ export class SessionTable {
     return this.#byId.size;
   }
 
-  /** Estimated memory. It is at most the sum of the two limits. */
+  /** Estimated memory. It is at most the sum of the limits. */
   get sizeBytes(): number {
-    return this.#sessionBytes + this.#outcomeBytes;
+    return this.#sessionBytes + this.#pools[0].sizeBytes + this.#pools[1].sizeBytes;
   }
 
   /** Returns the outcome of an earlier copy of a write, or an obstacle, or null if the write may be applied. */
@@ -170,7 +182,8 @@ export class SessionTable {
     advanceWindow(session, firstPending, this.#release);
     this.#add(session, number, { headSum, bodySum, sizeBytes, content });
     while (this.#sessionBytes > SESSION_LIMITS.sessionBytes) this.#endOldest();
-    while (this.#outcomeBytes > SESSION_LIMITS.outcomeBytes) this.#dropOldestOutcomes();
+    const pool = this.#poolOf(sizeBytes);
+    while (pool.sizeBytes > SESSION_LIMITS.outcomeBytes) this.#dropOldestOutcomes(pool);
   }
 
   /** Ends the idle sessions. `leaderMs` is the leader's Unix time, replicated through the raft log. */
@@ -203,8 +216,9 @@ export class SessionTable {
   load({ position, horizon, clockMs, steppedAtMs, sessions }: SavedSessions): void {
     this.#byId.clear();
     this.#byUse = new LinkedList();
-    this.#oldestWithOutcomes = this.horizonLocalMs = null;
-    this.#sessionBytes = this.#outcomeBytes = 0;
+    this.horizonLocalMs = null;
+    this.#sessionBytes = 0;
+    for (const pool of this.#pools) Object.assign(pool, { sizeBytes: 0, oldest: null });
     [this.#position, this.#horizon, this.#clockMs, this.#steppedAtMs] = [
       position,
       horizon,
@@ -222,24 +236,27 @@ export class SessionTable {
 
   /** Throws if an invariant is violated. For tests. */
   checkInvariants(): void {
-    let [position, count, sessionBytes, outcomeBytes, mayHaveOutcomes] = [this.#horizon, 0, 0, 0, false];
+    let [position, count, sessionBytes] = [this.#horizon, 0, 0];
     for (let session = this.#byUse.first; session !== null; session = session.next) {
       assert(session.position > position, "sessions are ordered by position, above the horizon");
       assert(this.#byId.get(session.id) === session, "each session is found by its ID");
       position = session.position;
       count++;
-      mayHaveOutcomes ||= session === this.#oldestWithOutcomes;
       sessionBytes += bytesOf(session) + NUMBER_BYTES * session.outcomes.size;
-      for (const [number, outcome] of session.outcomes) {
+      for (const number of session.outcomes.keys())
         assert(number >= session.firstPending, "a session keeps only the numbers that are pending");
-        assert(mayHaveOutcomes || outcome === null, "the oldest sessions lose their outcomes first");
-        outcomeBytes += outcome?.sizeBytes ?? 0;
-      }
     }
     assert(position <= this.#position && count === this.#byId.size, "the table has exactly its sessions");
-    assert(sessionBytes === this.#sessionBytes && outcomeBytes === this.#outcomeBytes, "the sizes are exact");
+    assert(sessionBytes === this.#sessionBytes, "the size of the sessions is exact");
     assert(sessionBytes <= SESSION_LIMITS.sessionBytes, "the sessions are within their limit");
-    assert(outcomeBytes <= SESSION_LIMITS.outcomeBytes, "the outcomes are within their limit");
+    for (const pool of this.#pools) {
+      let sizeBytes = 0;
+      for (let session = pool.oldest; session !== null; session = session.next)
+        for (const outcome of session.outcomes.values())
+          if (outcome !== null && this.#poolOf(outcome.sizeBytes) === pool) sizeBytes += outcome.sizeBytes;
+      assert(sizeBytes === pool.sizeBytes, "a pool has exactly the outcomes from its oldest session on");
+      assert(sizeBytes <= SESSION_LIMITS.outcomeBytes, "the outcomes are within their limit");
+    }
   }
 
   #open({
@@ -268,32 +285,37 @@ export class SessionTable {
   #add(session: Session, number: number, outcome: StoredOutcome | null): void {
     session.outcomes.set(number, outcome);
     this.#sessionBytes += NUMBER_BYTES;
-    this.#outcomeBytes += outcome?.sizeBytes ?? 0;
+    if (outcome !== null) this.#poolOf(outcome.sizeBytes).sizeBytes += outcome.sizeBytes;
   }
 
   readonly #release = (outcome: StoredOutcome | null): void => {
     this.#sessionBytes -= NUMBER_BYTES;
-    this.#outcomeBytes -= outcome?.sizeBytes ?? 0;
+    if (outcome !== null) this.#poolOf(outcome.sizeBytes).sizeBytes -= outcome.sizeBytes;
   };
+
+  #poolOf(sizeBytes: number): Pool {
+    return this.#pools[sizeBytes <= SMALL_OUTCOME_MAX_BYTES ? 0 : 1];
+  }
 
   #link(session: Session): void {
     this.#byUse.push(session);
-    this.#oldestWithOutcomes ??= session;
+    for (const pool of this.#pools) pool.oldest ??= session;
   }
 
   #unlink(session: Session): void {
-    if (this.#oldestWithOutcomes === session) this.#oldestWithOutcomes = session.next;
+    for (const pool of this.#pools) if (pool.oldest === session) pool.oldest = session.next;
     this.#byUse.remove(session);
   }
 
-  #dropOldestOutcomes(): void {
-    const session = this.#oldestWithOutcomes;
+  #dropOldestOutcomes(pool: Pool): void {
+    const session = pool.oldest;
     assert(session !== null, "each outcome belongs to a session");
     for (const [number, outcome] of session.outcomes) {
-      this.#outcomeBytes -= outcome?.sizeBytes ?? 0;
+      if (outcome === null || this.#poolOf(outcome.sizeBytes) !== pool) continue;
+      pool.sizeBytes -= outcome.sizeBytes;
       session.outcomes.set(number, null);
     }
-    this.#oldestWithOutcomes = session.next;
+    pool.oldest = session.next;
   }
 
   #endOldest(): void {
