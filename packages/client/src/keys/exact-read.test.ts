@@ -127,3 +127,40 @@ test("a read fails if the server may have replaced bytes, unless the call accept
   await expect(client.watch("/a").next()).rejects.toMatchObject({ errorCode: 605 });
   expect((await client.keys.get("/a", { preserveBytes: false })).node.value).toBe("\ufffd");
 });
+
+test("every form of get returns the exact bytes, whether they are in a name or in a value", async () => {
+  await using server = await startTestServer();
+  const { keys } = server.client;
+
+  for (const [directory, name, value] of [
+    ["/name", "\udcff", "text"],
+    ["/value", "text", "\udcff"],
+  ] as const) {
+    const file = { key: `${directory}/${name}`, value };
+    await keys.set(file.key, value);
+    for (const hidden of [false, true])
+      for (const recursive of [false, true]) {
+        expect((await keys.get(file.key, { hidden, recursive })).node).toMatchObject(file);
+        expect((await keys.get(directory, { hidden, recursive })).node.nodes).toMatchObject([file]);
+      }
+  }
+});
+
+test("a large listing does not depend on the options of earlier listings", async () => {
+  await using server = await startTestServer();
+  for (let batch = 0; batch < 10; batch++) {
+    const txn = server.client.txn().set(`/d/_hidden${batch}`, "v").set(`/d/nested/${batch}`, "v");
+    for (let at = 0; at < 120; at++) txn.set(`/d/${batch}-${at}`, "v");
+    await txn.commit();
+  }
+  const list = async (query: string) => (await fetch(`${server.url}/kv/list/d?${query}`)).text();
+  const flags = ["recursive", "hidden", "values", "self"];
+
+  for (let bits = 0; bits < 2 ** flags.length; bits++) {
+    const query = flags.map((flag, at) => `${flag}=${(bits & (1 << at)) !== 0}`).join("&");
+    // The server caches a whole listing for all users, but never a page.
+    const uncached = await list(`${query}&limit=2000`);
+    expect(uncached).toContain('"more":false');
+    expect(await list(query), query).toBe(uncached);
+  }
+});

@@ -1,3 +1,4 @@
+import { RaftError } from "@kv/raft";
 import { RaftNode } from "@kv/raft/node";
 import { expect, test, vi } from "vitest";
 import { silentLogger } from "../../../http/test/support/silent-logger.ts";
@@ -24,3 +25,15 @@ test.for(["/v2/keys/?quorum=true", "/v2/auth/users?quorum=true", "/kv/list/?hidd
     expect(readEntries()).toHaveLength(1);
   },
 );
+
+test("a linearizable v2 read goes through the raft log if the read index is not confirmed", async () => {
+  await using server = await startedServer();
+  const handler = checkedHandler(server, { logger: silentLogger });
+  using submit = vi.spyOn(RaftNode.prototype, "submit");
+  using readIndex = vi.spyOn(RaftNode.prototype, "read");
+  readIndex.mockRejectedValue(new RaftError("E_LOST", "no quorum"));
+
+  expect((await handler(fakeRequest("GET", "/v2/keys/?quorum=true"))).status).toBe(200);
+
+  expect(submit.mock.calls.filter(([data]) => Buffer.from(data).includes("QGET"))).toHaveLength(1);
+});
