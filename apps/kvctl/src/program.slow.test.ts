@@ -48,6 +48,9 @@ async function serve(
 ): Promise<AsyncDisposable & { url: string; seen: string[] }> {
   const seen: string[] = [];
   const server = createServer((request, response) => {
+    // Like etcd, the server knows no write IDs.
+    if (request.method === "GET" && "x-kv-write-id" in request.headers)
+      return void response.writeHead(404).end();
     seen.push(`${request.method} ${request.url}`);
     reply(response, request);
   });

@@ -3,7 +3,7 @@
 
 import { ClientError, EtcdError, EtcdErrorCode } from "@kv/client";
 import type { Client, Node } from "@kv/client";
-import { isRetryable, isTimeout } from "@kv/client/internal";
+import { isQuorumTimeout, isRetryable, isTimeout } from "@kv/client/internal";
 import { failure } from "../errors/kvctl-error.ts";
 import { walk } from "./walk.ts";
 
@@ -84,7 +84,8 @@ export async function repeatRead<T>(read: () => Promise<T>): Promise<T> {
     try {
       return await read();
     } catch (error) {
-      if (attempt === ATTEMPTS_MAX || !isRetryable(error) || isTimeout(error)) throw error;
+      if (attempt === ATTEMPTS_MAX || !isRetryable(error) || isTimeout(error) || isQuorumTimeout(error))
+        throw error;
     }
   }
 }

@@ -187,3 +187,14 @@ test.each([0, -1, 0.5, Number.NaN, Infinity, 2 ** 32, 1e10])("no write sends the
 
   expect(onRequest).not.toHaveBeenCalled();
 });
+
+test("concurrent updates of one key take two requests each, and apply in order", async () => {
+  const { server, keys, read } = await start();
+  await keys.set("/a", "0");
+  let requestCount = 0;
+  await using client = new Client({ endpoints: [server.url], onRequest: () => requestCount++ });
+
+  await Promise.all(Array.from({ length: 30 }, (_, at) => client.keys.update("/a", String(at))));
+
+  expect([requestCount, (await read()).value]).toEqual([60, "29"]);
+});

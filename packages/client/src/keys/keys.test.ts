@@ -209,7 +209,7 @@ test("confines requests to the prefix and strips it from responses", async () =>
   const root = json({ action: "get", node: { key: "/services/web", dir: true, nodes, ...at } });
   const above = json({ action: "delete", node: { key: "/services", dir: true, ...at } });
   await using server = await ScriptedServer.start(root, above);
-  await using client = new Client({ endpoints: [server.url], prefix: "services//web/" });
+  await using client = new Client({ endpoints: [server.url], prefix: "services/web/" });
 
   const { node } = await client.keys.get("/", { recursive: true });
   const { value: event } = await client.watch("/a", { from: 7 }).next();
