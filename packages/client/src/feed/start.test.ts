@@ -93,3 +93,15 @@ test("can be cancelled while it waits for its start index", async () => {
 
   expect(await first).toEqual({ done: true, value: undefined });
 });
+
+test("has no gap if a guest may read the directory, but none of its children", async () => {
+  await using server = await ScriptedServer.start(
+    json(null, 200, 7),
+    json(setEvent("/web/a", "v", 8), 200, 8),
+  );
+  server.routes.set("/v2/keys/web/_", json(null, 401, 0));
+  await using client = new Client({ endpoints: [server.url] });
+  await using events = client.watch("/web", { recursive: true, stream: false });
+
+  expect((await events.next()).value).toMatchObject({ type: "event", node: { key: "/web/a" } });
+});
