@@ -107,6 +107,12 @@ export async function openSession(options: SessionOptions): Promise<Session> {
       : await (await import("./srv.ts")).discoverEndpoints(discoverySrv, usesTls, signal);
   const given = discovered ?? endpointsOf(globals);
   const sender = given.every((url) => /^https:/i.test(url)) ? withoutPlainPasswords(transport) : transport;
+  let hasWarnedOfHidden = false;
+  const onHiddenOmitted = (): void => {
+    if (!hasWarnedOfHidden)
+      printer.warn("any names that start with _ are omitted, because only kvd 1.5 members respond");
+    hasWarnedOfHidden = true;
+  };
   const clientOf = (endpoints: readonly string[]): Client =>
     new Client({
       endpoints,
@@ -121,6 +127,7 @@ export async function openSession(options: SessionOptions): Promise<Session> {
       responseLimitBytes: constants.MAX_STRING_LENGTH,
       transport: sender,
       allowUnlistedKeys: true, // kvctl writes its own marks, and checks the user's keys with `checkListable`
+      onHiddenOmitted,
       credentials,
       refreshCredentials: credentials?.reread,
       onRequest: (request) => {

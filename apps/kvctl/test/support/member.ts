@@ -37,6 +37,8 @@ export class TestMember {
   hasPurged = false;
   /** The routes under /kv/ that the member pretends not to have, such as `history` and `files`. */
   blocked: readonly string[] = [];
+  /** Whether listings reject the parameter `hidden`, as those of 1.5 do. */
+  hidesNames = false;
   /** The URL of every request. */
   readonly requests: string[] = [];
   /** Whether the first response to each write is replaced with a gateway's timeout page. */
@@ -71,6 +73,15 @@ export class TestMember {
         return Promise.resolve(handler(request)).then(() => ({ status: 504, headers: [], body: "timeout" }));
       }
       this.requests.push(`${request.path}?${request.query}`);
+      if (this.hidesNames && request.path.startsWith("/kv/list") && request.query.includes("hidden=")) {
+        const error = {
+          errorCode: 209,
+          message: "Invalid field",
+          cause: "unknown parameter hidden",
+          index: 0,
+        };
+        return { status: 400, headers: [], body: JSON.stringify(error) };
+      }
       const isBlocked = this.blocked.some((route) => request.path.startsWith(`/kv/${route}`));
       return isBlocked ? { status: 404, headers: [], body: "not found" } : handler(request);
     }, address);

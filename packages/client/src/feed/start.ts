@@ -14,7 +14,9 @@ export type Start = (signal: AbortSignal) => Promise<Cursor>;
 export function startNow(deps: WatchDeps, key: string, options: WatchOptions): Start {
   const { requester, clock } = deps;
   const { recursive, timeoutMs, startsWhenRead } = options;
-  const cursor = cursorOf(options, deps);
+  const wantsHidden = recursive === true && options.hidden !== false && options.stream !== false;
+  const expectsHidden = wantsHidden && deps.hiddenKeys.wereServed;
+  const cursor = { ...cursorOf(options, deps), expectsHidden };
   if (cursor.next !== null || startsWhenRead === true) return () => Promise.resolve(cursor);
 
   const scope = new AbortController();
@@ -22,7 +24,9 @@ export function startNow(deps: WatchDeps, key: string, options: WatchOptions): S
   const started = requester.writeGate
     .during(nextIndex(deps, { key, recursive, timeoutMs, signal: scope.signal }))
     .then((from) =>
-      from === null ? { ...cursor, hasMissedStart: true } : cursorOf({ from, seen: true }, deps),
+      from === null
+        ? { ...cursor, hasMissedStart: true }
+        : { ...cursorOf({ from, seen: true }, deps), expectsHidden },
     )
     .finally(release);
   return async (signal) => {

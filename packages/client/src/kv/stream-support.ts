@@ -10,7 +10,7 @@ export const RECHECK_MS: number = 5 * 60_000;
 /** Replaces {@link RECHECK_MS} if the endpoint was only temporarily unavailable. */
 export const RETRY_MS = 5_000;
 /** A probe is shared between watches, so it also delays their cancellation by at most this long. */
-const PROBE_TIMEOUT_MS = 1_000;
+export const PROBE_TIMEOUT_MS = 1_000;
 
 /** Remembers which endpoints offer streams. Members differ during a rolling upgrade. */
 export class StreamSupport {

@@ -4,17 +4,22 @@ import { ClientError } from "../errors.ts";
 import type { RequestOptions } from "../transport/api-request.ts";
 import type { Requester } from "../transport/requester.ts";
 import { readFeatures } from "./features.ts";
+import type { HiddenKeySupport } from "./hidden-keys.ts";
 
 const HIDDEN_NAME = /(?:^|\/)_/;
 /** kvctl's marks, which kvd never lists. */
 const RESERVED_NAME = /(?:^|\/)_(?:apply|kvctl-import|kvctl-undo)\/*$/;
+/** From this feature level on, no member can run 1.5. */
+const LEVEL_WITHOUT_1_5 = 4;
 
 /** Implements the default of {@link ClientOptions.allowUnlistedKeys}. */
 export class UnlistedKeyGuard {
   readonly #requester: Requester;
-  #listsHidden = false;
+  readonly #hiddenKeys: HiddenKeySupport;
+  #allMembersList = false;
 
-  constructor(requester: Requester) {
+  constructor(requester: Requester, hiddenKeys: HiddenKeySupport) {
+    this.#hiddenKeys = hiddenKeys;
     this.#requester = requester;
   }
 
@@ -23,13 +28,17 @@ export class UnlistedKeyGuard {
     return HIDDEN_NAME.test(key);
   }
 
-  /** @throws {ClientError} E_CONFIG unless the server lists the key */
+  /** @throws {ClientError} E_CONFIG unless an endpoint lists the key */
   async check(key: string, { signal, timeoutMs }: RequestOptions): Promise<void> {
     if (RESERVED_NAME.test(key)) throw unlistedError(key, "kvctl reserves this name");
-    this.#listsHidden ||= (await readFeatures(this.#requester, { signal, timeoutMs })).features.includes(
-      "hidden",
-    );
-    if (!this.#listsHidden) throw unlistedError(key, "this server hides names that start with _");
+    if (this.#allMembersList) return;
+    const { level, features } = await readFeatures(this.#requester, { signal, timeoutMs });
+    if (features.includes("hidden")) {
+      this.#allMembersList = level >= LEVEL_WITHOUT_1_5;
+      return;
+    }
+    const others = await this.#hiddenKeys.findOthers(this.#requester.currentMember, { signal });
+    if (others.length === 0) throw unlistedError(key, "this server hides names that start with _");
   }
 }
 
