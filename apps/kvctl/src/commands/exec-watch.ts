@@ -61,7 +61,7 @@ export const execWatch: Command = {
 const VARIABLE_LIMIT_BYTES = 131_072;
 
 /**
- * Converts an event to environment variables. Values that the OS would reject are omitted and reported in
+ * Converts an event to environment variables. Values that a variable cannot hold are omitted and reported in
  * `missing`; the program still runs and can read the key itself.
  */
 function variablesOf({ action, node }: ChangeEvent): {
@@ -77,17 +77,23 @@ function variablesOf({ action, node }: ChangeEvent): {
   const variables: NodeJS.ProcessEnv = {};
   const missing: string[] = [];
   for (const [name, text] of Object.entries(all)) {
-    const isTooLong = Buffer.byteLength(`${name}=${text}`) >= VARIABLE_LIMIT_BYTES;
-    if (!isTooLong && !text.includes("\0")) variables[name] = text;
+    const reason = problemOf(name, text);
+    if (reason === null) variables[name] = text;
     else {
       variables[name] = undefined; // also hide the value of an enclosing exec-watch
-      const reason = isTooLong
-        ? "too long for an environment variable"
-        : "environment variables cannot contain NUL bytes";
       missing.push(`${name} is not set for the change at index ${node.modifiedIndex}: ${reason}`);
     }
   }
   return { variables, missing };
+}
+
+/** Returns why a variable cannot hold `text`, or null if it can. */
+function problemOf(name: string, text: string): string | null {
+  if (Buffer.byteLength(`${name}=${text}`) >= VARIABLE_LIMIT_BYTES)
+    return "too long for an environment variable";
+  if (text.includes("\0")) return "environment variables cannot contain NUL bytes";
+  // Node.js would pass U+FFFD in place of such bytes.
+  return text.isWellFormed() ? null : "not valid UTF-8";
 }
 
 /**

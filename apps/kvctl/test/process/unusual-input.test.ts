@@ -257,7 +257,7 @@ test("a watch times out connecting to an unresponsive host", async () => {
 });
 
 test("exec-watch runs the program even if the value does not fit in a variable", async () => {
-  const values = ["a\0b", "x".repeat(200_000), "last"];
+  const values = ["a\0b", "x".repeat(200_000), "\udcff", "last"];
   const url = await serve((_request, response) => {
     const value = values.shift();
     if (value !== undefined) response.end(reply(value)); // later requests wait forever
@@ -273,13 +273,13 @@ test("exec-watch runs the program even if the value does not fit in a variable",
     "-c",
     'echo "${ETCD_WATCH_VALUE-unset}"',
   );
-  while (child.text.stdout.split("\n").length < 4) await once(child.stdout ?? child, "data");
+  while (child.text.stdout.split("\n").length < 5) await once(child.stdout ?? child, "data");
   child.kill("SIGINT");
   const [code] = await once(child, "close");
 
   expect(code).toBe(0);
-  expect(child.text.stdout.trim().split("\n").toSorted()).toEqual(["last", "unset", "unset"]);
+  expect(child.text.stdout.trim().split("\n").toSorted()).toEqual(["last", "unset", "unset", "unset"]);
   expect(child.text.stderr).toMatch(
-    /ETCD_WATCH_VALUE is not set .* NUL bytes\n.*ETCD_WATCH_VALUE is not set .* too long/,
+    /ETCD_WATCH_VALUE is not set .* NUL bytes\n.*ETCD_WATCH_VALUE is not set .* too long.*\n.* not valid UTF-8/,
   );
 });
