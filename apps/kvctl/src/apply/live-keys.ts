@@ -1,4 +1,4 @@
-// Reads the current keys of the directory that a run changes. Of the hidden keys, it reads only the named ones.
+// Reads the current keys of the directory that a run changes.
 
 import { EtcdErrorCode } from "@kv/client";
 import type { Client, Node } from "@kv/client";
@@ -57,16 +57,21 @@ export async function readKeys(
   return new Map(nodes.filter((node) => node !== null).map((node) => [node.key.slice(root.length), node]));
 }
 
-/** Returns the nodes below the root by relative key, including `hiddenKeys`, or null if the root does not exist. */
+/**
+ * Returns the nodes below the root by relative key, or null if the root does not exist. Of the hidden keys, it reads
+ * only `hiddenKeys`, unless `listsHidden` is set.
+ */
 export async function readDirectory(
   target: Target,
   hiddenKeys: readonly string[],
+  listsHidden = false,
 ): Promise<Map<string, Node> | null> {
   const { client, signal, root } = target;
   const live = new Map<string, Node>();
   try {
     // With the trailing slash, a permission for DIR/* is sufficient on /v2.
-    for (const node of (await readTree(client, `${root}/`, { stale: false, hidden: false, signal })).nodes) {
+    for (const node of (await readTree(client, `${root}/`, { stale: false, hidden: listsHidden, signal }))
+      .nodes) {
       if (node.key.length <= root.length) throw failure(`${onOneLine(root)} is not a directory`);
       live.set(node.key.slice(root.length), node);
     }
@@ -74,6 +79,7 @@ export async function readDirectory(
     if (!isCode(error, EtcdErrorCode.KeyNotFound)) throw error;
     return null;
   }
-  for (const [key, node] of await readKeys(target, hiddenKeys)) live.set(key, node);
+  const unlisted = hiddenKeys.filter((key) => !live.has(key));
+  for (const [key, node] of await readKeys(target, unlisted)) live.set(key, node);
   return live;
 }

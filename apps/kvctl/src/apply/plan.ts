@@ -31,6 +31,8 @@ export interface PlanOptions {
   readonly replaces?: (key: string) => boolean;
   /** Whether to prune directories that already look empty. Default: false. */
   readonly prunesEmpty?: boolean;
+  /** Whether to prune hidden keys too. Default: false. */
+  readonly prunesHidden?: boolean;
   /** Whether to prune hidden and expiring keys too, and to compare leases. Default: false. */
   readonly isExact?: boolean;
   /** Selects keys that are never pruned, in addition to hidden and expiring ones. */
@@ -56,7 +58,7 @@ export function expires(node: Node | undefined): boolean {
 export function planChanges(
   live: ReadonlyMap<string, Node>,
   wanted: ReadonlyMap<string, LeasedEntry>,
-  { prune, replaces, prunesEmpty = false, isExact = false, keeps }: PlanOptions,
+  { prune, replaces, prunesEmpty = false, prunesHidden = false, isExact = false, keeps }: PlanOptions,
 ): Change[] {
   const isPruned = (key: string): boolean => prune || replaces?.(key) === true;
   const first: Change[] = [];
@@ -67,7 +69,7 @@ export function planChanges(
   const isExpiring = (key: string): boolean =>
     [...parentsOf(key), key].some((path) => expires(live.get(path)));
   const isSpared = (key: string): boolean =>
-    keeps?.(key) === true || (!isExact && (isHidden(key) || isExpiring(key)));
+    keeps?.(key) === true || (!isExact && ((!prunesHidden && isHidden(key)) || isExpiring(key)));
   const occupied = new Set([...live.keys()].filter(isSpared).flatMap((key) => [...parentsOf(key), key]));
   const replacedDirectories = new Set<string>();
 

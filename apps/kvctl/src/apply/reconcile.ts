@@ -40,6 +40,8 @@ export interface Goal {
   readonly only?: string | undefined;
   /** The hidden keys that `plan` needs, by relative key. */
   readonly hiddenKeys: readonly string[];
+  /** Whether `plan` also needs the other hidden keys, if the server lists them. Default: false. */
+  readonly listsHidden?: boolean;
   /** Returns the changes for the live nodes. It is called once per attempt. */
   readonly plan: (live: ReadonlyMap<string, Node>) => Change[];
   /** Whether to create the directory even if it gets no keys. Default: false. */
@@ -177,8 +179,11 @@ export function printChange(
   printDifference(removed, added ?? undefined, call, { marksTtls: true, abridges });
 }
 
-function readLive(target: Target, { only, hiddenKeys }: Goal): Promise<Map<string, Node> | null> {
-  return only === undefined ? readDirectory(target, hiddenKeys) : readKeys(target, [only]);
+function readLive(
+  target: Target,
+  { only, hiddenKeys, listsHidden }: Goal,
+): Promise<Map<string, Node> | null> {
+  return only === undefined ? readDirectory(target, hiddenKeys, listsHidden) : readKeys(target, [only]);
 }
 
 function costOf(change: Change, root: string): TxnCost | null {

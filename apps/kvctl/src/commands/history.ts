@@ -1,7 +1,8 @@
 // Declares `undo`, `history` and `rollback`.
 
 import type { Flag } from "../flags/flags.ts";
-import type { Command } from "../cli/command.ts";
+import { checkSubtreeArgument } from "../cli/arguments.ts";
+import type { Call, Command } from "../cli/command.ts";
 import { argumentError } from "../errors/kvctl-error.ts";
 
 /** The flags that select where history is read. */
@@ -13,11 +14,21 @@ export const SOURCE_FLAGS: readonly Flag[] = [
     kind: "text",
     help: "read from this backup file; with --data-dir, replay the WAL from it",
   },
-  { name: "hidden", kind: "boolean", help: "include hidden keys; requires root, --data-dir or --backup" },
+  { name: "hidden", kind: "boolean", help: "fail if the history lacks hidden keys, instead of warning" },
 ];
 
 const DRY_RUN: Flag = { name: "dry-run", kind: "boolean", help: "print the difference and write nothing" };
-const YES: Flag = { name: "yes", kind: "boolean", help: "skip the confirmation prompt" };
+const YES: Flag = {
+  name: "yes",
+  kind: "boolean",
+  help: "skip the confirmation prompt, and allow a trailing slash",
+};
+
+/** Rejects an empty name in the key argument, unless the command writes nothing. */
+function checkKeyArgument(call: Call): void {
+  const [key] = call.words;
+  if (key !== undefined && !call.flags.has("dry-run")) checkSubtreeArgument(call, key);
+}
 
 export const undo: Command = {
   name: "undo",
@@ -50,6 +61,8 @@ export const undo: Command = {
     for (const name of ["since", "limit"])
       if (flags.has(name) && (words.length > 0 || flags.has("change")))
         throw argumentError(`--${name} applies to the list; omit the key and --change`);
+    // `undo` prompts with the keys that it changes, so it needs no --yes for the top directory.
+    if (words[0] !== "/") checkKeyArgument(call);
     if (flags.has("to")) {
       if (words.length === 0 || flags.has("change"))
         throw argumentError("--to requires a directory or key, and cannot be used with --change");
@@ -92,6 +105,7 @@ export const rollback: Command = {
   ],
   run: async (call) => {
     if (call.words.length !== 1 || call.words[0] === "") throw argumentError("expected one directory or key");
+    checkKeyArgument(call);
     await (await import("../history/rollback.ts")).rollBack(call);
   },
 };

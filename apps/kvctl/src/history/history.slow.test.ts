@@ -152,7 +152,8 @@ test.each(["--batches", "--batches --hidden"])(
   async (flags) => {
     const good = await set({ "/app/a": "1" });
     await member.client.keys.delete("/app/a");
-    const bad = await set({ "/app/a/b": "2", "/app/a/_hidden": "2" });
+    // No listing has a mark, so the directory unexpectedly cannot be removed.
+    const bad = await set({ "/app/a/b": "2", "/app/a/_apply": "" });
 
     const { stderr } = await member.run("rollback", "/app", "--to", good, ...flags.split(" "));
 
@@ -172,12 +173,8 @@ test("restores a deleted directory from the data directory if a proxy blocks the
   expect(await member.run("rollback", "/app", "--to", good)).toEqual(
     failed(/not offer the history.*--data-dir/),
   );
-  expect(await member.run("rollback", "/app", "--to", good, ...files())).toMatchObject({
-    stdout: '+ /a "1"\n',
-    stderr: expect.stringContaining("1 hidden key omitted"),
-  });
-  expect((await member.run("rollback", "/app", "--to", good, "--hidden", ...files())).stdout).toBe(
-    '+ /_b "2"\n',
+  expect((await member.run("rollback", "/app", "--to", good, ...files())).stdout).toBe(
+    '+ /_b "2"\n+ /a "1"\n',
   );
 });
 

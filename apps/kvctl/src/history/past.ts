@@ -56,6 +56,8 @@ export interface Revision {
 export interface HistoryVisitor {
   /** Whether to visit the revisions that have only a `hiddenCount`. Default: false. */
   readonly wantsUnnamed?: boolean;
+  /** Whether to omit the changes of kvctl's marks. Default: false. */
+  readonly omitsMarks?: boolean;
   /** Called first, and after each gap: all changes after this store index follow. */
   readonly onStart: (index: number) => void;
   /** `unixMs` is null if the time is unknown. */
@@ -66,7 +68,6 @@ export interface HistoryVisitor {
 export interface Subtree {
   /** A clean key without a trailing slash: "" for the root. */
   readonly root: string;
-  readonly includesHidden: boolean;
   /** Whether to omit the keys that the user may not read, instead of failing. Default: false. */
   readonly isFiltered?: boolean;
   /** Whether the command only compares values, so that binary ones can stay in base64. Default: false. */
@@ -80,8 +81,8 @@ export interface PastState {
   readonly clusterId: string | null;
   /** The nodes by relative key, in the order of an export. Empty if the subtree did not exist. */
   readonly nodes: ReadonlyMap<string, Version>;
-  /** The number of hidden keys that are known to be missing from `nodes`. */
-  readonly hiddenCount: number;
+  /** Whether `nodes` has all hidden keys except kvctl's marks. Otherwise it has none. */
+  readonly hasHidden: boolean;
 }
 
 /** A source cannot establish what was requested, but another one may. */

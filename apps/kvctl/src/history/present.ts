@@ -32,23 +32,25 @@ export async function fileAbove({ client, signal }: Session, key: string): Promi
   return undefined;
 }
 
-/**
- * Returns the subtree's nodes by absolute key. The root may be older than `index`, which does no harm if every change
- * after the root's index is undone.
- */
-export async function readPresent(
-  { client, signal }: Session,
-  root: Root,
-): Promise<{ readonly index: number; readonly nodes: Map<string, Node> }> {
+/** The current state of a subtree. */
+export interface Present {
+  /** The nodes by absolute key. */
+  readonly nodes: ReadonlyMap<string, Node>;
+  /** False if the server cannot list hidden keys. */
+  readonly hasHidden: boolean;
+}
+
+/** Reads a subtree. The root may be older than the rest, which does no harm if every later change is undone. */
+export async function readPresent({ client, signal }: Session, root: Root): Promise<Present> {
   const nodes = new Map(root.node === null ? [] : [[root.key, root.node]]);
-  if (root.node?.dir !== true) return { index: root.index, nodes };
+  if (root.node?.dir !== true) return { nodes, hasHidden: true };
   try {
-    const tree = await readTree(client, root.key, { stale: false, hidden: false, signal });
+    const tree = await readTree(client, root.key, { stale: false, signal });
     for (const node of tree.nodes) nodes.set(node.key, node);
-    return { index: tree.index, nodes };
+    return { nodes, hasHidden: tree.hasHidden };
   } catch (error) {
     if (!isCode(error, EtcdErrorCode.KeyNotFound, EtcdErrorCode.NotDirectory) || error.index === null)
       throw error;
-    return { index: error.index, nodes };
+    return { nodes, hasHidden: true };
   }
 }

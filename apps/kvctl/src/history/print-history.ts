@@ -44,15 +44,20 @@ async function printFromCluster(call: Call, limit: number | undefined): Promise<
   await using sources = await ClusterSources.open(call, subtree);
   let wantedCount = limit ?? 1;
   let previous: RecentRevisions | undefined;
+  let hasFiles = false;
   const all = await sources.collect((kind) => {
+    hasFiles ||= kind === "files";
     // The files replace a log that is incomplete, so they must reach as far.
     if (kind === "files" && limit === undefined && previous?.reach !== 0)
       wantedCount = Math.max(wantedCount, previous?.count ?? 0);
     previous = new RecentRevisions(limit, wantedCount, kind !== "files");
     return previous;
   });
-  if (subtree.includesHidden && !sources.namesHidden)
-    throw argumentError("--hidden requires root, --data-dir or --backup");
+  if (!sources.namesHidden && !hasFiles) {
+    if (call.flags.has("hidden")) throw argumentError("--hidden requires root, --data-dir or --backup");
+    if (sources.root.node?.dir === true)
+      call.printer.warn("any changes of hidden keys are omitted; to see them, run the command as root");
+  }
   const last = all.at(-1)!;
   const suffices = last.shortfall() === null;
   const best = suffices
@@ -81,6 +86,7 @@ function printerOf(
   const print = globals.output === "json" ? printJson : printText;
   let hasStarted = false;
   return {
+    omitsMarks: true,
     onStart: (index) => {
       const hint = index === 0 || advice === null ? "" : `; for older changes, ${advice}`;
       if (hasStarted) printer.warn(`the history has a gap, and continues after index ${index}`);

@@ -10,6 +10,7 @@ type Item = { readonly start: number } | { readonly revision: Revision; readonly
 
 /** Visits a history, and passes its end on later. */
 export class RecentRevisions implements Collector {
+  readonly omitsMarks = true;
   readonly #limit: number | undefined;
   readonly #wantedCount: number;
   /** Whether a past state is the current one with all later revisions undone. A replay needs none of them. */

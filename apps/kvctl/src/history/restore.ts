@@ -172,7 +172,13 @@ export function commandLine(
   flags: readonly string[],
 ): string {
   const path = root === undefined ? [] : [root || "/"];
-  return onOneLine(["kvctl", name, ...path, ...flags, ...call.globals.targetFlags].map(shellWord).join(" "));
+  // `rollback` rejects "/" without --yes, because an unset shell variable can produce it.
+  const needsYes = root === "" && name === "rollback" && !flags.includes("--yes");
+  return onOneLine(
+    ["kvctl", name, ...path, ...flags, ...(needsYes ? ["--yes"] : []), ...call.globals.targetFlags]
+      .map(shellWord)
+      .join(" "),
+  );
 }
 
 /**

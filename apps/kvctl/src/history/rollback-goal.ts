@@ -68,6 +68,7 @@ export function rollbackGoal(
     const changes = planChanges(live, wanted, {
       prune: true,
       prunesEmpty: true,
+      prunesHidden: past.hasHidden,
       keeps: (key) => kept.has(key),
     });
     if (items.length > 0) warn(queueWarning(items, queuesCommand));
@@ -78,6 +79,7 @@ export function rollbackGoal(
   return {
     directory,
     only,
+    listsHidden: past.hasHidden,
     hiddenKeys: [...placed.keys()].filter((key) => isHidden(key) && key !== VERSION_KEY),
     plan: (live) => {
       if (past.nodes.size === 0 && live.size === 0)

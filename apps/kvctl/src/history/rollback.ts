@@ -13,11 +13,11 @@ import { fileFlags, readPast, subtreeOf } from "./sources/select-source.ts";
 /** Runs `kvctl rollback`, or `kvctl undo --to`, which asks first and needs no --batches. */
 export async function rollBack(call: Call, name: "rollback" | "undo" = "rollback"): Promise<void> {
   const { flags, printer } = call;
-  const { root, includesHidden } = subtreeOf(call);
+  const { root } = subtreeOf(call);
   printer.outliveReader();
   const past = await readPast(call, "to");
   const files = fileFlags(call);
-  const hidden = includesHidden ? ["--hidden"] : [];
+  const hidden = flags.has("hidden") ? ["--hidden"] : [];
   const queues = flags.has("queues") ? ["--queues"] : [];
   const command = (index: number, ...more: string[]): string =>
     commandLine(call, "rollback", root, ["--to", String(index), "--batches", ...hidden, ...more]);

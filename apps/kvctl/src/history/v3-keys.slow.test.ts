@@ -56,11 +56,11 @@ test.each([false, true])("undo moves a value back, and down again (leased: %s)",
   expect((await member.run("get", "/app")).stdout).toBe("one\n");
 });
 
-test("a directory with a hidden key keeps it, and its ~value", async () => {
+test("a directory with an expiring hidden key keeps it, and its ~value", async () => {
   await using member = await new V3Member().start();
   const index = await member.commit(put("/app", "one"));
   await member.commit(put("/app/db", "two"));
-  await member.client.keys.set("/app/_secret", "s");
+  await member.client.keys.set("/app/_secret", "s", { ttl: 600 });
   await member.revert("rollback", "/app", "--to", index);
   expect(await member.values()).toEqual({ "/app": "one" });
   expect((await member.run("get", "/app/_secret")).stdout).toBe("s\n");

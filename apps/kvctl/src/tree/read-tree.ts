@@ -23,6 +23,8 @@ export interface KeyTree {
   readonly index: number;
   /** Whether the nodes show leases and exact bytes. */
   readonly isExact: boolean;
+  /** Whether the nodes include the names that start with `_`. */
+  readonly hasHidden: boolean;
 }
 
 export interface ReadTreeOptions {
@@ -110,6 +112,7 @@ async function readV2(
     nodes: [...walk(node)].slice(node.dir && withRoot !== true ? 1 : 0),
     index: etcdIndex,
     isExact: false,
+    hasHidden: false,
   };
 }
 
@@ -121,7 +124,7 @@ async function list(client: Client, key: string, options: ReadTreeOptions): Prom
   const listing = client.keys.list(key, { recursive: true, hidden, stale, signal });
   for await (const node of listing) nodes.push(node);
   if (root === null) throw failure(`${key} was created while it was read; run the command again`);
-  return { nodes, index: listing.index, isExact: true };
+  return { nodes, index: listing.index, isExact: true, hasHidden: listing.hasHidden };
 }
 
 /** Reports whether a response to a /kv/ request is a permanent rejection that kvd did not send. */

@@ -127,20 +127,24 @@ export class ClusterSources implements AsyncDisposable {
     const { session, root } = this;
     if ("index" in moment && moment.index > root.index)
       throw failure(`index ${moment.index} is ahead of the cluster, which is at ${root.index}`);
-    // Listings omit hidden keys, so only the files have all of them.
-    const hasLogs = !this.#subtree.includesHidden;
-    const present = hasLogs ? await readPresent(session, root) : null;
+    const present = await readPresent(session, root);
+    let withoutHidden: PastState | undefined;
     const onClusterClock = (): Moment =>
       "isAge" in moment ? { unixMs: moment.unixMs + this.clockOffsetMs } : moment;
     const state = await this.#search<PastState>({
-      log: async (log) => present && stateFromLog(log, present.nodes, onClusterClock()),
+      log: async (log) => {
+        const past = await stateFromLog(log, present, onClusterClock());
+        if (past.hasHidden) return past;
+        withoutHidden = past;
+        return null; // the files have all hidden keys
+      },
       files: async (timeline) => ({
         ...(await stateFromWal(timeline, this.#subtree, onClusterClock())),
         clusterId: null,
       }),
     });
     if (state !== undefined) return state;
-    if (!hasLogs) this.#reason ??= "--hidden needs a member's snapshot and WAL";
+    if (withoutHidden !== undefined) return withoutHidden;
     const backup = this.#isMember ? "pass --backup FILE without --at or --to to use a backup's state" : null;
     const advice = ["index" in moment ? null : "choose an index from kvctl history", this.advice ?? backup];
     throw this.#exhausted(advice.filter((text) => text !== null).join(", or ") || null);
@@ -204,12 +208,12 @@ export class ClusterSources implements AsyncDisposable {
   /** Yields the members' change logs, longest first. */
   #logs(): AsyncGenerator<MemberLog, void, void> {
     const { session, root } = this;
-    const { includesHidden, isFiltered = false, onlyCompares = false } = this.#subtree;
+    const { isFiltered = false, onlyCompares = false } = this.#subtree;
     // On a gateway, a directory vanishes with its last key, without an event.
     const isRecursive = root.node?.dir ?? (isFiltered || !this.#isMember);
     const offsets: number[] = [];
     const open = async (endpoint: string): Promise<OpenLog> => {
-      const log = { session, endpoint, root, isRecursive, includesHidden, isFiltered, onlyCompares };
+      const log = { session, endpoint, root, isRecursive, isFiltered, onlyCompares };
       const sentAtMs = Date.now();
       const { startIndex, hidden, writable, time } = await readHead(log);
       this.writable = writable ?? this.writable;

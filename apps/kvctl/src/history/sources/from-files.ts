@@ -224,17 +224,13 @@ function applyChanges(
 function* recordsAfter(
   { changes: log }: Store,
   index: number,
-  { root, includesHidden }: Subtree,
+  { root }: Subtree,
 ): Generator<HistoryRecord, void, void> {
-  const scope = { path: NAMESPACE + root, recursive: true, includesHidden };
+  const scope = { path: NAMESPACE + root, recursive: true, includesHidden: true };
   for (const event of log.from(index + 1)) if (concerns(event, scope)) yield* recordsOf(log, event, scope);
 }
 
-function pastStateOf(
-  { store }: StoredState,
-  { root, includesHidden }: Subtree,
-  clusterId: string | null,
-): PastState {
+function pastStateOf({ store }: StoredState, { root }: Subtree, clusterId: string | null): PastState {
   let top = NAMESPACE + root;
   // The key of a `~value` file may not have moved there yet.
   for (let path = top; store.featureLevel >= 2 && path !== homeOf(path);) {
@@ -242,11 +238,10 @@ function pastStateOf(
     if (store.peekNode(path)?.children === null) top = path;
   }
   const nodes = new Map<string, Version>();
-  let hiddenCount = 0;
-  for (const { path, value, expiration, isHidden } of store.peekNode(top) === null ? [] : store.walk(top)) {
+  for (const { path, value, expiration } of store.peekNode(top) === null ? [] : store.walk(top)) {
     const expires = expiration !== null || store.peekNode(path)?.lease !== undefined;
-    if (includesHidden || !isHidden) nodes.set(path.slice(top.length), { value, expires });
-    else if (!isMarkKey(path)) hiddenCount++;
+    const key = path.slice(top.length);
+    if (value === null || !isMarkKey(key)) nodes.set(key, { value, expires });
   }
-  return { index: store.index, clusterId, nodes, hiddenCount };
+  return { index: store.index, clusterId, nodes, hasHidden: true };
 }

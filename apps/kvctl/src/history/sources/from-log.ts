@@ -5,18 +5,19 @@ import { constants } from "node:buffer";
 import type { Node } from "@kv/client";
 import { keyPath, nodeOf, readLines } from "@kv/client/internal";
 import type { WireNode } from "@kv/client/internal";
+import { isMarkKey } from "@kv/server/internal/history";
 import type { HistoryRecord } from "@kv/server/internal/history";
 import { bytesToText } from "@kv/store";
 import type { Session } from "../../connection/session.ts";
 import { failure } from "../../errors/kvctl-error.ts";
 import { onOneLine } from "../../io/escape.ts";
-import { isWithin } from "../../tree/key-path.ts";
+import { isHidden, isWithin } from "../../tree/key-path.ts";
 import { TimeSearch } from "./clock.ts";
 import { formatTime } from "../moment.ts";
 import type { Moment } from "../moment.ts";
 import { checkNotInside, inExportOrder, OutOfReach, versionOf, wasExpiring } from "../past.ts";
 import type { HistoryVisitor, PastState } from "../past.ts";
-import type { Root } from "../present.ts";
+import type { Present, Root } from "../present.ts";
 import { RevisionBuilder } from "./revisions.ts";
 
 type LogRecord = HistoryRecord<Node>;
@@ -46,7 +47,6 @@ export interface MemberLog {
   readonly root: Root;
   /** Whether to read the root's descendants from the start. A permission for one key does not allow it. */
   readonly isRecursive: boolean;
-  readonly includesHidden: boolean;
   readonly isFiltered: boolean;
   readonly onlyCompares: boolean;
 }
@@ -82,19 +82,14 @@ export async function historyFromLog(log: MemberLog, visitor: HistoryVisitor): P
  *
  * @throws {OutOfReach} if the log does not determine the state
  */
-export async function stateFromLog(
-  log: MemberLog,
-  present: ReadonlyMap<string, Node>,
-  moment: Moment,
-): Promise<PastState> {
+export async function stateFromLog(log: MemberLog, present: Present, moment: Moment): Promise<PastState> {
   const root = log.root.key;
   const read = await readRecords(log, "index" in moment ? moment.index + 1 : 1);
   const index = "index" in moment ? moment.index : indexAt(read, moment.unixMs);
-  const nodes = new Map(present);
+  const nodes = new Map(present.nodes);
   const unknown: (LogRecord & { readonly type: "change" })[] = [];
   /** Going backwards, a removal's contents come before the removal itself. */
   const contents: Node[] = [];
-  const removals = new Set<number>();
   for (const record of read.records.toReversed()) {
     if (record.type === "start" && record.index > index)
       throw new OutOfReach(`the change log of ${onOneLine(root || "/")} starts at index ${record.index}`);
@@ -107,25 +102,28 @@ export async function stateFromLog(
     if (prevNode === null) nodes.delete(node.key);
     else for (const restored of [prevNode, ...removed]) nodes.set(restored.key, restored);
     if (node.createdIndex > index || prevNode?.dir !== true) continue;
-    removals.add(record.index);
     if (record.lacksContents) unknown.push(record);
   }
-  const hiddenCount = read.records.filter(
-    (record) => record.type === "hidden" && removals.has(record.index),
-  ).length;
+  // Only root learns which hidden key a change has written.
+  const hasUnnamedChange = read.records.some((record) => record.type === "hidden" && record.index > index);
+  const hasHidden = present.hasHidden && !hasUnnamedChange;
+  const isOmitted = (key: string, { dir }: Node): boolean =>
+    hasHidden ? !dir && isMarkKey(key) : isHidden(key);
   // The creation of a parent directory has no event.
   const existing = [...nodes].filter(
     ([key, node]) => isWithin(key, root) && !(node.dir && node.createdIndex > index),
   );
   const past = inExportOrder(
-    existing.map(([key, node]) => [key.slice(root.length), versionOf(node)] as const),
+    existing
+      .filter(([key, node]) => !isOmitted(key.slice(root.length), node))
+      .map(([key, node]) => [key.slice(root.length), versionOf(node)] as const),
   );
   for (const { node, index: removedAt } of unknown)
     if (!wasExpiring(past, node.key.slice(root.length)))
       throw new OutOfReach(
         `the change log lacks the contents of ${onOneLine(node.key)}, which was deleted at index ${removedAt}`,
       );
-  return { index, clusterId: null, nodes: past, hiddenCount };
+  return { index, clusterId: null, nodes: past, hasHidden };
 }
 
 /** @throws {OutOfReach} if the timestamps do not determine the state at that time */
@@ -187,8 +185,8 @@ function showsDirectory(record: LogRecord, root: string): boolean {
 }
 
 async function* linesOf(log: MemberLog, from: number): AsyncGenerator<Line[], void, void> {
-  const { session, endpoint, root, isRecursive, includesHidden } = log;
-  const path = `/kv/history${keyPath(root.key || "/")}?recursive=${isRecursive}&hidden=${includesHidden}&from=${from}`;
+  const { session, endpoint, root, isRecursive } = log;
+  const path = `/kv/history${keyPath(root.key || "/")}?recursive=${isRecursive}&hidden=true&from=${from}`;
   const chunks = session.client.download(log.isFiltered ? `${path}&readable=true` : path, {
     endpoint,
     signal: session.signal,

@@ -5,6 +5,7 @@
 
 import type { Node } from "@kv/client";
 import { CURRENT_RUN } from "@kv/server/internal/history";
+import { isMarkKey } from "@kv/server/internal/history";
 import type { HistoryRecord, RunMark } from "@kv/server/internal/history";
 import type { NodeExtern } from "@kv/store";
 import { isWithin, parentOf } from "../../tree/key-path.ts";
@@ -57,6 +58,8 @@ export class RevisionBuilder {
   }
 
   add(record: AnyRecord): void {
+    const isMark = "node" in record && !record.node.dir && isMarkKey(record.node.key);
+    if (isMark && this.#visitor.omitsMarks === true) return;
     if (record.type === "start") this.#restart(record.index);
     else if (record.type === "time") this.#stamp(record.unixMs);
     else if (record.type === "removed") this.#addRemoved(record.node);

@@ -17,8 +17,8 @@ import type { Backup, Timeline } from "./timeline.ts";
 import { rootOf } from "../../tree/key-path.ts";
 
 /** Returns the subtree that the command's argument names. */
-export function subtreeOf({ words, flags }: Call): Subtree {
-  return { root: rootOf(words[0] ?? ""), includesHidden: flags.has("hidden") };
+export function subtreeOf({ words }: Call): Subtree {
+  return { root: rootOf(words[0] ?? "") };
 }
 
 export function hasFileSource({ flags }: Call): boolean {
@@ -73,9 +73,12 @@ export async function readPast(
   const entries = permanentEntries(past);
   if (entries.length < past.nodes.size)
     printer.warn(`${pluralize(past.nodes.size - entries.length, "key")} with a TTL or lease omitted`);
-  const advice = hasFileSource(call) ? "pass --hidden" : "pass --hidden, as root,";
-  if (past.hiddenCount > 0)
-    printer.warn(`${pluralize(past.hiddenCount, "hidden key")} omitted; ${advice} to include them`);
+  if (!past.hasHidden) {
+    const problem = `the hidden keys at index ${past.index} are unknown`;
+    const advice = "to include them, run the command as root, or pass --data-dir or --backup";
+    if (flags.has("hidden")) throw failure(`${problem}; ${advice}`);
+    printer.warn(`${problem}, and are omitted; ${advice}`);
+  }
   return { ...past, entries };
 }
 

@@ -56,7 +56,6 @@ async function printList(call: Call, isNumbered: boolean): Promise<ListedChange[
 
   await using sources = await ClusterSources.open(call, {
     root: "",
-    includesHidden: true,
     isFiltered: true,
     onlyCompares: true,
   });

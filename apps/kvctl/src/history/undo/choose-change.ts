@@ -171,7 +171,7 @@ async function checkPrefix(
 ): Promise<void> {
   if (last !== undefined && pathOfKey(trimSlashes(key)) === path) return;
   const root = parentOf(pathOfKey(key));
-  await using sources = await ClusterSources.open(call, { root, includesHidden: true, isFiltered: true });
+  await using sources = await ClusterSources.open(call, { root, isFiltered: true });
   const matchesIn = ({ changes }: RecentChanges): RecentChange[] =>
     changes.filter((one) => hasPrefix(one, key));
   const shortfall = (recent: RecentChanges): string | null =>

@@ -75,7 +75,7 @@ async function prepare(
 ): Promise<Prepared> {
   const { flags, printer } = call;
   const path = word === undefined ? undefined : rootOf(word);
-  const subtree = { root: path ?? "", includesHidden: true, isFiltered: path === undefined };
+  const subtree = { root: path ?? "", isFiltered: path === undefined };
   await using sources = await ClusterSources.open(call, subtree);
   const chosen = await (change === undefined
     ? lastChange(call, sources, word ?? "")
