@@ -19,9 +19,9 @@ export function runKvctl(
   via: readonly Pick<Member, "clientUrl">[],
   ...args: readonly string[]
 ): Promise<Run> {
-  const endpoints = via.map(({ clientUrl }) => clientUrl).join(",");
+  const endpoints = via.length === 0 ? [] : ["--endpoints", via.map(({ clientUrl }) => clientUrl).join(",")];
   return new Promise((resolve) => {
-    const argv = [KVCTL_MAIN, ...TIMEOUT_FLAGS, "--endpoints", endpoints, ...args];
+    const argv = [KVCTL_MAIN, ...TIMEOUT_FLAGS, ...endpoints, ...args];
     execFile(process.execPath, argv, (error, stdout, stderr) =>
       resolve({ code: error === null ? 0 : (error.code ?? "killed"), output: stdout + stderr }),
     );

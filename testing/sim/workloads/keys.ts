@@ -55,7 +55,7 @@ export class Keys {
     request: Request,
   ): Promise<Outcome<StoreEvent>> {
     const { world, clients, log } = this.#context;
-    const isWrite = request.method !== "GET";
+    const isWrite = request.method !== "GET" && request.method !== "QGET";
     const indexBefore = log.acknowledgedIndex;
     const outcome = await clients.call(machine, { timeoutMs, isWrite }, async (server, context) => {
       if (!isWrite && !request.quorum) {

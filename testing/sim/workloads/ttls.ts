@@ -54,7 +54,8 @@ export class Ttls {
     const { world, cluster } = this.#context;
     const machine = cluster.machine("leader");
     const syncedMs = world.nowMs - SYNC_INTERVAL_MS - ROUNDING_MS;
-    const request = requestOf("GET", "/1/t", { quorum: true });
+    // Unlike a read through ReadIndex, an entry follows the SYNC entries that are in flight.
+    const request = requestOf("QGET", "/1/t", { quorum: true });
     const outcome = await this.#keys.send({ machine, timeoutMs: 1_000 }, request);
     if (outcome.kind !== "ok" || !this.#isSteady(outcome.from, syncedMs)) return outcome;
     world.count("expiryCheckedOnTime");

@@ -322,7 +322,7 @@ describe.runIf(hasTerminal())("on a terminal", () => {
   });
 
   test.each([
-    ["y\r", 0, ["GET", "DELETE"]],
+    ["y\r", 0, ["GET", "GET", "DELETE"]],
     ["n\r", 1, ["GET"]],
     ["\r", 1, ["GET"]],
     ["\u0003", 1, ["GET"]],

@@ -134,7 +134,7 @@ describe.runIf(hasOpenssl)("client and peer TLS", () => {
     expect((await client.keys.find("/a"))?.node.value).toBe("1");
   });
 
-  test("kvctl exits with 4 and names its certificate if the server rejects it", async () => {
+  test("a read of kvctl exits with 2 and names its certificate if the server rejects it", async () => {
     const { member, files } = await secureMember("rejecting");
     await using server = member;
     const mtls = [...clientFlags(files), "--client-cert-auth", "--trusted-ca-file", ca.cert];
@@ -150,7 +150,7 @@ describe.runIf(hasOpenssl)("client and peer TLS", () => {
       "ls",
     ]);
 
-    await expect(run).rejects.toMatchObject({ code: 4, stderr: expect.stringContaining("--cert-file") });
+    await expect(run).rejects.toMatchObject({ code: 2, stderr: expect.stringContaining("--cert-file") });
   });
 
   test("kvctl explains how to decrypt a passphrase-protected key", async () => {

@@ -25,7 +25,10 @@ type Expiry = Pick<ResolvedOptions, "lease" | "expiresBy"> & { readonly ttl: num
 /** The reads of the keys API. */
 interface Reader {
   getMany(keys: string[], options: RequestOptions & { stale: false }): Promise<readonly (Node | null)[]>;
-  find(key: string, options: RequestOptions & { stale: false }): Promise<KeyResult | null>;
+  find(
+    key: string,
+    options: RequestOptions & { stale: false; preserveBytes: false },
+  ): Promise<KeyResult | null>;
 }
 
 /**
@@ -94,7 +97,7 @@ export async function readWithLease(
   try {
     const [node = null] = await reader.getMany([key], options).catch(async (error: unknown) => {
       if (!isCode(error, EtcdErrorCode.NotImplemented)) throw error;
-      return [(await reader.find(key, options))?.node];
+      return [(await reader.find(key, { ...options, preserveBytes: false }))?.node];
     });
     return node;
   } catch (error) {

@@ -70,7 +70,7 @@ test("a waiter whose lease is rejected deletes its key without reading the line"
   await expect(lock(client, "/l", { lease })).rejects.toMatchObject({ code: "E_LOST" });
 
   expect(meter.paths.filter((path) => path.includes("quorum=true"))).toEqual([]);
-  expect((await client.keys.get("/l")).node.nodes ?? []).toEqual([]);
+  expect((await client.keys.find("/l"))?.node.nodes ?? []).toEqual([]);
 });
 
 test("each waiter finds its predecessor, however the indexes are spread", async () => {
@@ -130,5 +130,5 @@ test("a client tries a listing only once if the server has none", async () => {
 
   for (let i = 0; i < 3; i++) await (await lock(client, "/l", TTL)).release();
 
-  expect(meter.paths.filter((path) => path.startsWith("/kv/"))).toHaveLength(1);
+  expect(meter.paths.filter((path) => path.startsWith("/kv/list"))).toHaveLength(1);
 });

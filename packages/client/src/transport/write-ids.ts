@@ -8,7 +8,7 @@ import { monotonicMs, pause } from "../runtime/clock.ts";
 import { parseServerError } from "../wire/schemas.ts";
 import type { ApiRequest, ApiResponse, RequesterOptions } from "./api-request.ts";
 import type { Attempts, Failure } from "./attempt.ts";
-import { isHedged } from "./failover.ts";
+import { isHeartbeat } from "./failover.ts";
 import { WriteSession } from "./write-session.ts";
 
 /** The other writes are harmless to repeat, or change the membership, which the cluster cannot record. */
@@ -62,11 +62,11 @@ export class WriteIds {
     return this.#session;
   }
 
-  /** Starts a call. Returns null if the request never gets an ID. A heartbeat has retries of its own. */
+  /** Starts a call. Returns null if the request never gets an ID. A heartbeat has no time to ask, and retries by itself. */
   begin(request: ApiRequest): Write | null {
     const { method, path, isRead, endpoint, options } = request;
     const isWrite = method !== "GET" && method !== "HEAD" && isRead !== true;
-    const getsId = isWrite && endpoint === undefined && !isHedged(options) && PATHS_WITH_ID.test(path);
+    const getsId = isWrite && endpoint === undefined && !isHeartbeat(options) && PATHS_WITH_ID.test(path);
     return getsId ? new Write(this, request, this.#session?.fence ?? null) : null;
   }
 

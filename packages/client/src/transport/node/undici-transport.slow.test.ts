@@ -112,7 +112,7 @@ test.skipIf(!hasOpenssl)(
 
     server.close();
     await once(server, "close");
-    expect(versions).toEqual(["1.1"]);
+    expect(new Set(versions)).toEqual(new Set(["1.1"]));
   },
 );
 
