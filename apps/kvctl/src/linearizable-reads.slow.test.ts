@@ -119,7 +119,9 @@ describe("with kvd's own features", () => {
   test("export --at", async () => {
     const { index } = await member.cluster.txn().set("/app/a", "newer").commit();
 
-    expect(await run("export", "/app", "--format=env", "--at", String(index - 1))).toMatch(/^a=\W?new\b/);
+    expect(await run("export", "/app", "--format=env", "--at", String(index - 1))).toMatch(
+      /^_hidden=new\na=new\n/,
+    );
   });
 
   test("rollback", async () => {
