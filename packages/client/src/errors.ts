@@ -1,8 +1,14 @@
 // The client's errors. EtcdError is an error response from the server, and ClientError means that there was
 // no usable response. The error table is duplicated here so that the client does not depend on server code. A
 // kvd test checks that the two tables match.
+//
+//   the server's own error, or a limit that all members enforce     permanent
+//   no response, 5xx, 408, 429, or `refreshCredentials` failed      temporary
+//   a TLS error, a proxy's page, or an outdated password            temporary if the same setup has worked before
+//
+// On first contact, the last kind indicates a misconfiguration. The requester knows the history and marks the error.
 
-import { brand } from "./runtime/brand.ts";
+import { brand, shared } from "./runtime/brand.ts";
 
 /** The reason for a {@link ClientError}. These codes are stable. */
 export type ClientErrorCode =
@@ -49,8 +55,37 @@ export interface Attempt {
   readonly status: number | null;
 }
 
+/**
+ * The alert that etcd 3 sends while its certificate files are being replaced. It reads them for each
+ * connection.
+ */
+const FAILED_AT_SERVER = /alert internal error/;
+
+/** Errors that {@link markTransient} has marked. */
+const transient = shared("transientErrors", new WeakSet<KvError>());
+
+/** The base class of {@link ClientError} and {@link EtcdError}. */
+export abstract class KvError extends Error {
+  static {
+    brand(this, "KvError");
+  }
+
+  /** True if the server may have applied the request anyway. */
+  abstract readonly outcomeUnknown: boolean;
+  /** The failed attempts, in order. */
+  abstract readonly attempts: readonly Attempt[];
+  /** The key as passed to the call, or null if the call had no key. */
+  abstract readonly key: string | null;
+
+  /**
+   * True if the same call may succeed later, because the cluster was unreachable, overloaded or without a leader.
+   * Check `outcomeUnknown` before you repeat a write.
+   */
+  abstract get isTemporary(): boolean;
+}
+
 /** An error that did not come from the server, such as a timeout. Branch on `code`, never on the message. */
-export class ClientError extends Error {
+export class ClientError extends KvError {
   static {
     brand(this, "ClientError");
   }
@@ -85,6 +120,16 @@ export class ClientError extends Error {
     this.attempts = options.attempts ?? [];
   }
 
+  /** See {@link KvError.isTemporary}. */
+  get isTemporary(): boolean {
+    const status = this.attempts.at(-1)?.status ?? 0;
+    if (transient.has(this) || isThrottling(status)) return true;
+    if (this.code === "E_TLS") return FAILED_AT_SERVER.test(this.message);
+    // A 5xx without an etcd error body comes from a proxy that cannot reach any member.
+    if (this.code === "E_BAD_RESPONSE") return status >= 500 && !isUnsupported(this.attempts);
+    return this.code === "E_UNREACHABLE" || this.code === "E_TIMEOUT" || this.code === "E_CONNECTION";
+  }
+
   /** Formats the error, including its key. */
   override toString(): string {
     return `${this.name}: ${withDetail(this.message, this.key)}`;
@@ -110,7 +155,7 @@ export interface EtcdErrorFields {
  * An error response from the server. `message` is the server's text, and `toString` adds its cause. The message of
  * error 300 always includes the cause.
  */
-export class EtcdError extends Error {
+export class EtcdError extends KvError {
   static {
     brand(this, "EtcdError");
   }
@@ -159,11 +204,34 @@ export class EtcdError extends Error {
     this.attempts = fields.attempts;
   }
 
+  /** See {@link KvError.isTemporary}. */
+  get isTemporary(): boolean {
+    if (this.rejection !== undefined)
+      return this.rejection === "overloaded" || this.rejection === "unavailable";
+    return transient.has(this) || isThrottling(this.status) || this.outcomeUnknown;
+  }
+
   /** Formats the error, including its cause and key. */
   override toString(): string {
     const text = `${this.name}: ${withDetail(withDetail(this.message, this.etcdCause), this.key)}`;
     return this.hint === undefined ? text : `${text}; ${this.hint}`;
   }
+}
+
+/** Marks an error as temporary, if its code alone does not show that. */
+export function markTransient<E extends KvError>(error: E): E {
+  transient.add(error);
+  return error;
+}
+
+/** Returns whether every endpoint rejected the request with status 501, as a read-only proxy does for writes. */
+export function isUnsupported(attempts: readonly Attempt[]): boolean {
+  return attempts.every(({ status }) => status === 501);
+}
+
+/** Returns whether an HTTP status asks the client to try again later. */
+export function isThrottling(status: number): boolean {
+  return status === 408 || status === 429;
 }
 
 /** Appends a key or cause for display. `message` itself stays unchanged for programs that compare it. */
