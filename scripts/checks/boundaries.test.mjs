@@ -137,9 +137,14 @@ test("each library that depends on the shared package bundles it, and imports on
 });
 
 test.each(["packages/raft", "packages/store"])("%s imports only pure shared modules", (folder) => {
-  const pure = ["assert", "byte-strings", "contender-keys", "error-message", "outcome-window"].map(
-    (name) => `${SHARED}/${name}`,
-  );
+  const pure = [
+    "assert",
+    "byte-strings",
+    "contender-keys",
+    "error-message",
+    "flat-string",
+    "outcome-window",
+  ].map((name) => `${SHARED}/${name}`);
   const impure = sourceImports(join(ROOT, folder)).filter(
     ({ file, specifier }) =>
       specifier.startsWith(SHARED) && !pure.includes(specifier) && file !== "src/node/clock.ts",

@@ -1,14 +1,15 @@
 // Numbers a client's writes, so that the cluster recognizes their repeats. See docs/reference/write-ids.md.
 
-import { randomUuid } from "../runtime/uuid.ts";
-
 /** A session ends at this distance from its oldest pending write, because the cluster keeps every outcome since that one. */
 const PENDING_SPAN_MAX = 4_096;
+
+/** The size of a session ID, which every write carries to every member's disk. Its text has 16 characters. */
+const ID_BYTES = 12;
 
 /** One sequence of numbers. */
 export class WriteSession {
   /** It ignores the client's `random` option, because two clients with one ID would get each other's outcomes. */
-  readonly id: string = randomUuid();
+  readonly id: string = crypto.getRandomValues(new Uint8Array(ID_BYTES)).toBase64({ alphabet: "base64url" });
   /** Set if the cluster has taken a new write for one of another user or process. */
   isContested = false;
   #next = 1;

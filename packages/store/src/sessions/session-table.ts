@@ -12,6 +12,7 @@
 // This state is replicated. Changing a limit or a rule changes which writes are applied, and needs a new feature level.
 
 import { assert } from "@kv/shared/assert";
+import { flatCopy } from "@kv/shared/flat-string";
 import { advanceWindow, type OutcomeWindow } from "@kv/shared/outcome-window";
 import { LinkedList, type Linked } from "../history/linked-list.ts";
 
@@ -266,7 +267,8 @@ export class SessionTable {
     firstPending,
   }: Pick<Session, "id" | "owner" | "horizon" | "firstPending">): Session {
     const session: Session = {
-      id,
+      // A slice of a request would retain all of its headers.
+      id: flatCopy(id),
       owner,
       horizon,
       firstPending,
@@ -277,7 +279,7 @@ export class SessionTable {
       previous: null,
       next: null,
     };
-    this.#byId.set(id, session);
+    this.#byId.set(session.id, session);
     this.#sessionBytes += bytesOf(session);
     return session;
   }

@@ -8,9 +8,11 @@ export const BLANK = 0x20;
 export const COLON = 0x3a;
 export const DELETE = 0x7f;
 
-const IS_TOKEN = Array.from({ length: 256 }, (_, code) =>
-  /^[!#$%&'*+.^_`|~0-9A-Za-z-]$/.test(String.fromCharCode(code)),
-);
+const TOKEN = /[!#$%&'*+.^_`|~0-9A-Za-z-]/;
+const IS_TOKEN = Array.from({ length: 256 }, (_, code) => TOKEN.test(String.fromCharCode(code)));
+
+/** Matches a field and its CRLF at `lastIndex` of a Latin-1 text, several times as fast as a loop over its characters. */
+export const FIELD_LINE: RegExp = new RegExp(String.raw`${TOKEN.source}+:[\t -~\x80-\xff]*\r\n`, "y");
 
 /** Reports whether `code` may occur in a method or field name. */
 export function isToken(code: number): boolean {

@@ -4,7 +4,7 @@
 
 import type { HttpHeaders } from "@kv/rafthttp/http";
 import { parseTarget, type Target } from "../target.ts";
-import { BLANK, COLON, CR, DELETE, isFieldValue, isToken, LF, TAB } from "./characters.ts";
+import { BLANK, COLON, DELETE, FIELD_LINE, isToken, TAB } from "./characters.ts";
 
 /** Status code for a rejected head. The connection is then closed. */
 export type HeadError = 400 | 501 | 505;
@@ -104,7 +104,7 @@ export function parseHead(bytes: Buffer, start: number, end: number): RequestHea
   if (!isHttp10 && !text.startsWith(" HTTP/1.1", targetEnd))
     return /^ HTTP\/\d\.\d$/.test(text.slice(targetEnd, lineEnd)) ? 505 : 400;
 
-  const fields = readFields(text.slice(lineEnd + 2));
+  const fields = readFields(text, lineEnd + 2);
   if (typeof fields === "number") return fields;
   const rejection = fields.check(isHttp10);
   if (rejection !== null) return rejection;
@@ -124,19 +124,20 @@ export function parseHead(bytes: Buffer, start: number, end: number): RequestHea
 let lastText = "";
 let lastFields: Fields | null = null;
 
-function readFields(text: string): Fields | HeadError {
-  if (lastFields !== null && text === lastText) return lastFields;
+function readFields(text: string, start: number): Fields | HeadError {
+  const fieldsText = text.slice(start);
+  if (lastFields !== null && fieldsText === lastText) return lastFields;
   const fields = new Fields();
-  for (let at = 0; at < text.length;) {
-    const nameEnd = tokenEnd(text, at);
-    if (nameEnd === at || text.charCodeAt(nameEnd) !== COLON) return 400;
-    const valueEnd = fieldValueEnd(text, nameEnd + 1);
-    if (text.charCodeAt(valueEnd) !== CR || text.charCodeAt(valueEnd + 1) !== LF) return 400;
+  for (let at = start; at < text.length;) {
+    FIELD_LINE.lastIndex = at;
+    if (!FIELD_LINE.test(text)) return 400;
+    const nameEnd = text.indexOf(":", at);
+    const valueEnd = FIELD_LINE.lastIndex - 2;
     const rejection = fields.read(text, at, nameEnd, valueEnd);
     if (rejection !== null) return rejection;
     at = valueEnd + 2;
   }
-  lastText = text;
+  lastText = fieldsText;
   lastFields = fields;
   return fields;
 }
@@ -245,13 +246,6 @@ function methodIn(text: string, end: number): string {
 function tokenEnd(text: string, start: number): number {
   let at = start;
   while (isToken(text.charCodeAt(at))) at++;
-  return at;
-}
-
-/** Returns the index of the first character that is not part of a field value. */
-function fieldValueEnd(text: string, start: number): number {
-  let at = start;
-  while (isFieldValue(text.charCodeAt(at))) at++;
   return at;
 }
 

@@ -11,7 +11,7 @@ import { AuditRecord, auditOf } from "../../auth/access/audit-record.ts";
 import { PROBE_KEY } from "../../auth/login/failure-log.ts";
 import { systemClock } from "../../runtime/clock.ts";
 import { auditLine, AuditRepeats } from "./audit-repeats.ts";
-import { flatCopy } from "../encoding/flat-string.ts";
+import { flatCopy } from "@kv/shared/flat-string";
 
 /** The destination and scope of an audit log. */
 export interface AuditLogOptions {

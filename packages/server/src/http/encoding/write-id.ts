@@ -3,7 +3,6 @@
 import type { HttpRequest } from "@kv/rafthttp/http";
 import { ErrorCode, EtcdError } from "@kv/store";
 import type { SentId } from "../../propose/pending-write.ts";
-import { flatCopy } from "./flat-string.ts";
 import { ACCEPT_EXPOSED } from "./responses.ts";
 
 export const WRITE_ID_HEADER = "x-kv-write-id";
@@ -31,9 +30,11 @@ export function parseWriteId(text: string): SentId | EtcdError {
   const match = WRITE_ID.exec(text);
   if (match === null)
     return invalid("expected 1 to 64 letters, digits or any of _.:-, alone or with three numbers");
-  const session = flatCopy(match[1] ?? "");
+  const session = match[1] ?? "";
   if (match[2] === undefined) return { session, number: 1, firstPending: 1, since: null };
-  const [number, firstPending, since] = [Number(match[2]), Number(match[3]), Number(match[4])];
+  const number = Number(match[2]);
+  const firstPending = Number(match[3]);
+  const since = Number(match[4]);
   if (firstPending > number) return invalid("the lowest pending number is above the write's own");
   if (!Number.isSafeInteger(since)) return invalid("the position is too large");
   return { session, number, firstPending, since };

@@ -18,7 +18,7 @@ import { valueBody, type LocalReads } from "../../streams/read-body.ts";
 import { measureInSlices } from "../../entries/write-cost.ts";
 import { textInSlices } from "../encoding/percent.ts";
 import { clusterIdHeader } from "../encoding/responses.ts";
-import { flatCopy } from "../encoding/flat-string.ts";
+import { flatCopy } from "@kv/shared/flat-string";
 import type { RouteCall } from "../routing/route-call.ts";
 import { cleanKey, storePath } from "../routing/coding.ts";
 import { compareFailed, CONDITION_HEADERS, conditionsOf, etagOf, writeIf } from "./conditions.ts";

@@ -9,7 +9,7 @@ import {
   describeBadEscape,
   findBadEscapeInSlices,
 } from "../../encoding/percent.ts";
-import { flatCopy } from "../../encoding/flat-string.ts";
+import { flatCopy } from "@kv/shared/flat-string";
 import { SLICE_UNITS } from "../../../scheduling/time-slicing.ts";
 
 /** Maximum parameters in query and body combined. Clients send at most a dozen; etcd has no limit. */

@@ -10,7 +10,7 @@ import {
   type RequestMethod,
   type Uint64,
 } from "../../../entries/v2/request.ts";
-import { flatConcat, flatCopy } from "../../encoding/flat-string.ts";
+import { flatConcat, flatCopy } from "@kv/shared/flat-string";
 import { KeyForm } from "./key-form.ts";
 import { SLICE_UNITS } from "../../../scheduling/time-slicing.ts";
 
