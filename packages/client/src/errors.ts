@@ -38,6 +38,8 @@ export type ClientErrorCode =
   | "E_INVALID_VALUE"
   /** An update does not say whether to keep, replace or remove its key's TTL or lease. */
   | "E_HAS_EXPIRY"
+  /** A check that the function of `transact` added has failed, such as that of a lost lock. */
+  | "E_CHECK_FAILED"
   /** A counter's key does not contain a counter value. */
   | "E_NOT_A_COUNTER"
   /** The outcome of a write cannot be determined, because the server has cleared that part of its history. */

@@ -107,7 +107,12 @@ export async function readWithLease(
   }
 }
 
-function expiryOf(node: Node, key: string, keeps: boolean): Expiry {
+/**
+ * Returns the expiry with which an update keeps that of `node`.
+ *
+ * @throws {ClientError} E_HAS_EXPIRY if the node has one, and `keeps` is false
+ */
+export function expiryOf(node: Node, key: string, keeps: boolean): Expiry {
   if (node.expiration === null && node.lease === undefined) return { ttl: null };
   if (!keeps) {
     const problem = `${key} has a ${node.lease === undefined ? "TTL" : "lease"}, which the update would remove`;

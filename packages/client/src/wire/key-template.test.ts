@@ -74,7 +74,7 @@ describe("a name never reaches another key", () => {
     expect(await client.keys.find("/a")).toBeNull();
   });
 
-  test("a transaction checks the lock of a client with another prefix, and rejects its typed key", async () => {
+  test("a transaction checks the lock of a client with another prefix, and rejects a typed key outside its own", async () => {
     await using server = await startTestServer();
     await using other = new Client({ endpoints: [server.url], prefix: "/other" });
     const held = await lock(other, "/lock", { ttl: 60 });
@@ -83,6 +83,6 @@ describe("a name never reaches another key", () => {
     expect(await commit()).toBe(true);
     await held.release();
     expect(await commit()).toBe(false);
-    expect(() => server.client.txn().set(new TypedKey(other, "/a", z.int()), 1)).toThrow(E_CONFIG);
+    expect(() => other.txn().set(new TypedKey(server.client, "/a", z.int()), 1)).toThrow(E_CONFIG);
   });
 });
