@@ -13,7 +13,7 @@ import {
   type RaftReceiver,
 } from "@kv/rafthttp";
 import { forwardedProposals, WarningLimiter } from "@kv/rafthttp/internal";
-import type { OpenedStorage } from "@kv/wal";
+import { WalError, type OpenedStorage } from "@kv/wal";
 import { BootstrapGuard } from "./bootstrap-guard.ts";
 import type { Identity } from "./identity.ts";
 import { divergenceGuard } from "./log-divergence.ts";
@@ -47,6 +47,7 @@ export async function connect<Command, Result>(
   const { settings, identity, storage, stored, machine, onStop } = options;
   const { address, tls, logger, dir } = settings;
   const { id, nodeId, clusterId, bootstrap } = identity;
+  const { spoolSnapshot } = storage.stable;
   let replica: ReplicaDriver<Command, Result>;
   let isRunning = false;
   let logId: string | null = null;
@@ -74,6 +75,12 @@ export async function connect<Command, Result>(
             if (!divergence.holds(message)) deliver(message);
           },
         ),
+        spoolSnapshot: (state, meta) =>
+          spoolSnapshot(state, meta).catch((error: unknown) => {
+            // A disk error is fatal. After any other error, the leader resends the snapshot.
+            if (error instanceof WalError && error.code === "E_FAILED") failure.abort(error);
+            throw error;
+          }),
         logId: () => (logId ??= firstNonce()?.toString(16) ?? null),
         handshake: divergence.handshake,
       },

@@ -26,6 +26,9 @@ import { resolveOptions, type Settings, type StartOptions } from "./options.ts";
 /** Peers retry, so a stopping member need not wait long for their requests. */
 const CLOSE_GRACE_MS = 100;
 
+/** If the newest snapshot is corrupt, the member starts from the previous one and the WAL after it. */
+const RETENTION = { maxSnapshots: 2, maxSegments: 1, keepsFallback: true };
+
 const STARTING: HttpHandler = () => ({ status: 503, headers: [], body: "the member is starting\n" });
 
 /** A replica with a data directory. */
@@ -77,6 +80,7 @@ export async function startReplica<Command, Result>(
     const storage = await openStorage(dir, {
       nodeId: owner.nodeId,
       clusterId: owner.walClusterId ?? owner.clusterId,
+      ...RETENTION,
       lazySnapshot: "restoreStream" in options.machine,
       logger,
     });

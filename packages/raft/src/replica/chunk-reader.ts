@@ -1,6 +1,6 @@
 // Reads lines from the start of a byte stream, and passes on the rest.
 
-import type { Snapshot } from "../types.ts";
+import type { Snapshot, SnapshotSource } from "../types.ts";
 
 export const NEWLINE = 0x0a;
 const CHUNK_BYTES = 1024 * 1024;
@@ -20,6 +20,17 @@ export function concat(chunks: readonly Uint8Array[]): Uint8Array {
 export async function* chunksOf({ data, source }: Omit<Snapshot, "meta">): AsyncGenerator<Uint8Array> {
   if (data === null) yield* source?.read() ?? [];
   else for (let i = 0; i < data.length; i += CHUNK_BYTES) yield data.subarray(i, i + CHUNK_BYTES);
+}
+
+/** Reads a snapshot's file into one buffer, for a state machine that cannot restore from a stream. */
+export async function readWhole(source: SnapshotSource): Promise<Uint8Array> {
+  const whole = new Uint8Array(source.sizeBytes);
+  let offset = 0;
+  for await (const chunk of source.read()) {
+    whole.set(chunk, offset);
+    offset += chunk.length;
+  }
+  return whole;
 }
 
 /** Iterating over it yields the unread bytes. The owner must call `close`. */

@@ -5,7 +5,7 @@ import type { AsyncStateMachine } from "../node/index.ts";
 import { isPromise } from "../node/promises.ts";
 import { validateState } from "../node/validate.ts";
 import { ConfChangeType, EntryType, NONE, type ConfChange, type Entry, type Snapshot } from "../types.ts";
-import { ChunkReader, chunksOf } from "./chunk-reader.ts";
+import { ChunkReader, chunksOf, readWhole } from "./chunk-reader.ts";
 import {
   decodeEntry,
   decodeSnapshot,
@@ -66,6 +66,8 @@ export class ReplicatedState<Command, Result> implements AsyncStateMachine {
     const machine = this.#machine;
     this.isRestoring = true;
     if ("restoreStream" in machine) return this.#restoreStream(machine, snapshot);
+    if (snapshot.data === null && snapshot.source !== undefined)
+      return readWhole(snapshot.source).then((data) => this.restore({ meta: snapshot.meta, data }));
     const { state, ...tables } = decodeSnapshot(snapshot.data ?? new Uint8Array());
     const restoring: unknown = machine.restore(state);
     return isPromise(restoring)

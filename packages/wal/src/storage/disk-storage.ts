@@ -35,6 +35,13 @@ export interface Retention {
    * @internal
    */
   readonly gapIndex?: number;
+  /**
+   * Keeps more than `maxSegments` if a start from the oldest snapshot needs them. Until there are `maxSnapshots`,
+   * that is the whole WAL. Default: false.
+   *
+   * @internal
+   */
+  readonly keepsFallback?: boolean;
 }
 
 /** The components of a `DiskStorage`, which takes ownership of them. */
@@ -128,7 +135,22 @@ export class DiskStorage implements StableStorage {
     let { maxSegments } = retention;
     if (maxSegments > 0 && minWalBytes > 0)
       maxSegments = Math.max(maxSegments, await wal.countSegmentsHolding(minWalBytes));
+    if (maxSegments > 0 && retention.keepsFallback === true)
+      maxSegments = Math.max(maxSegments, await this.#countFallbackSegments(maxSnapshots));
     return [...snapshots, ...(await wal.purge({ maxSegments }))];
+  }
+
+  async #countFallbackSegments(maxSnapshots: number): Promise<number> {
+    const { wal, snapshotter } = this.#parts;
+    const oldestIndex = (await snapshotter.listFiles()).at(-maxSnapshots)?.position.index ?? 0;
+    const starts = wal.segmentIndexes;
+    return (
+      starts.length -
+      Math.max(
+        0,
+        starts.findLastIndex((start) => start < oldestIndex),
+      )
+    );
   }
 
   /**

@@ -172,7 +172,7 @@ async function withLock(
   options: StorageOptions,
   open: (parts: Omit<DiskParts, "wal">, walOptions: WalOptions) => Promise<OpenedStorage>,
 ): Promise<OpenedStorage> {
-  const { fileSystem = nodeFileSystem, maxSnapshots = 5, maxSegments = 5 } = options;
+  const { fileSystem = nodeFileSystem, maxSnapshots = 5, maxSegments = 5, keepsFallback = false } = options;
   try {
     await fileSystem.makeDirectory(paths.snap);
   } catch (cause) {
@@ -190,7 +190,7 @@ async function withLock(
       ...(segmentSizeBytes === undefined ? {} : { segmentSizeBytes }),
     };
     const snapshotter = new Snapshotter(paths.snap, walOptions);
-    const kept = { maxSnapshots, maxSegments };
+    const kept = { maxSnapshots, maxSegments, keepsFallback };
     return await open({ snapshotter, lock, kept, logger: logger ?? null }, walOptions);
   } catch (error) {
     await lock.release();
