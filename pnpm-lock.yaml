@@ -312,6 +312,10 @@ importers:
       zod:
         specifier: 'catalog:'
         version: 4.7.3
+    devDependencies:
+      pino:
+        specifier: 10.4.0
+        version: 10.4.0
 
   packages/server:
     dependencies:

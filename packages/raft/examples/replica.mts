@@ -2,10 +2,10 @@
 
 import { MemoryStorage, parseNodeId, type NodeId } from "@kv/raft";
 import { MemoryStable, systemClock } from "@kv/raft/node";
-import { runReplica, type Replica } from "@kv/raft/replica";
+import { runReplica, type ReplicaDriver } from "@kv/raft/replica";
 
 const bootstrap = ["a", "b", "c"].map((id) => ({ id, nodeId: parseNodeId(id), address: id }));
-const replicas = new Map<NodeId, Replica<number, number>>();
+const replicas = new Map<NodeId, ReplicaDriver<number, number>>();
 for (const self of bootstrap) {
   let sum = 0;
   const replica = runReplica({
@@ -19,7 +19,7 @@ for (const self of bootstrap) {
     memory: new MemoryStorage(),
     stable: new MemoryStable(),
     transport: {
-      send: (messages) => messages.forEach((message) => replicas.get(message.to)?.node.step(message)),
+      send: (messages) => messages.forEach((message) => replicas.get(message.to)?.step(message)),
     },
     clock: systemClock,
     random: (n) => Math.floor(Math.random() * n),

@@ -71,7 +71,7 @@ export const REPLICA = [
   {
     row: 511,
     name: "a stopping leader picks a transferee that is down",
-    edits: [["replica/replica.ts", "await node.propose(new Uint8Array(), options);", ""]],
+    edits: [["replica/leadership.ts", "await node.propose(new Uint8Array(), options);", ""]],
     tests: ["replica/replica"],
   },
 ];

@@ -53,7 +53,7 @@ export async function connect<Command, Result>(
   let logId: string | null = null;
   const firstNonce = (): number | null =>
     stored.firstNonce ?? (isRunning ? replica.firstNonce : null) ?? null;
-  const deliver = (message: Message): void => (guard ?? replica.node).step(message);
+  const deliver = (message: Message): void => (guard ?? replica).step(message);
   const divergence = divergenceGuard({
     identity,
     logger,
@@ -90,7 +90,7 @@ export async function connect<Command, Result>(
     },
   );
   const peers = new PeerDirectory(transport, settings, identity, stored);
-  const step = (message: Message): void => replica.node.step(message);
+  const step = (message: Message): void => replica.step(message);
   const guard = identity.isUnconfirmed === true ? new BootstrapGuard({ dir, identity, peers, step }) : null;
   const failure = new AbortController();
   let isStopped = false;
@@ -123,7 +123,12 @@ export async function connect<Command, Result>(
           code: "machine-snapshot-failed",
           reason: String(error),
         }),
+      onLeaderChange(leader) {
+        if (leader !== null) logger.info("leader changed", { leader });
+        settings.onLeaderChange(leader);
+      },
       onMembers(members) {
+        logger.addNames(members);
         peers.setMembers(members);
         isRestored = true;
         onRestored?.();

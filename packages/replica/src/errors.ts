@@ -8,7 +8,7 @@
  */
 export type StartErrorCode = "E_CONFIG" | "E_DIRECTORY" | "E_CLUSTER" | "E_UNAVAILABLE";
 
-/** An error from `startReplica` or `restoreBackup`. Match on `code`, because messages may change. */
+/** An error from `startReplica`, `restoreBackup` or `forceNewCluster`. Match on `code`, because messages may change. */
 export class StartError extends Error {
   override readonly name: string = "StartError";
   readonly code: StartErrorCode;

@@ -74,7 +74,11 @@ export function joiningIdentity({ cluster, id }: Settings, clusterId: NodeId): I
  *
  * @throws {StartError} E_DIRECTORY if the directory is not this member's, or has a newer format.
  */
-export async function readIdentity({ dir, cluster, id }: Settings): Promise<Identity | null> {
+export async function readIdentity({
+  dir,
+  cluster,
+  id,
+}: Pick<Settings, "dir" | "cluster" | "id">): Promise<Identity | null> {
   const names = await readdir(dir);
   if (!names.includes(FILE)) {
     if (!names.includes("member")) return null;

@@ -6,6 +6,8 @@
 
 export { startReplica, type DurableReplica } from "./start.ts";
 export { restoreBackup, type RestoreOptions } from "./backup.ts";
+export { forceNewCluster, type ForceNewClusterOptions } from "./force-new-cluster.ts";
+export type { ReplicaLogger } from "./logger.ts";
 export type { ReplicaTls, StartOptions } from "./options.ts";
 export { StartError, type StartErrorCode } from "./errors.ts";
 export { RaftError } from "@kv/raft";
@@ -15,6 +17,7 @@ export type {
   ProposeOptions,
   Replica,
   ReplicaMember,
+  ReplicaMetrics,
   ReplicatedMachine,
   StreamingMachine,
 } from "@kv/raft/replica";

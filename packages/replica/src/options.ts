@@ -1,10 +1,11 @@
 // The options of `startReplica` and their validation.
 
-import { warningsOnly, type Logger } from "@kv/http";
+import { warningsOnly } from "@kv/http";
 import type { ReplicatedMachine } from "@kv/raft/replica";
 import { parsePeerUrl } from "@kv/rafthttp";
 import { z } from "zod";
 import { StartError } from "./errors.ts";
+import { MemberLogger, type ReplicaLogger } from "./logger.ts";
 
 /** PEM data for mTLS between members. The certificate must have the member's host in its SANs. */
 export interface ReplicaTls {
@@ -51,8 +52,13 @@ export interface StartOptions<Command, Result, Machine = ReplicatedMachine<Comma
   readonly heartbeatMs?: number;
   /** Fixes the snapshot interval at this many commands or 64 MiB. Default: 10,000, and more for a large state. */
   readonly snapshotEntries?: number;
-  /** Default: prints warnings and errors to stderr. */
-  readonly logger?: Logger;
+  /** `console`, a pino logger or your own. Default: prints warnings and errors to stderr. */
+  readonly logger?: ReplicaLogger;
+  /**
+   * Called with each new value of `Replica.leader`, and with null once the replica stops. An exception is fatal.
+   * A deposed leader may learn of it late, so two members can both believe that they lead.
+   */
+  readonly onLeaderChange?: (leader: string | null) => void;
 }
 
 /** A cluster or member name. */
@@ -105,6 +111,7 @@ const OPTIONS = z.strictObject({
   heartbeatMs: z.number().min(1).default(100),
   snapshotEntries: z.int().positive().optional(),
   logger: z.object({ debug: method, info: method, warn: method, error: method }).optional(),
+  onLeaderChange: method.optional(),
 });
 
 /** Validated options with their defaults. */
@@ -124,14 +131,15 @@ export interface Settings {
     StartOptions<never, never>,
     "strict" | "heartbeatMs" | "snapshotEntries" | "retryWindowMs"
   >;
-  readonly logger: Logger;
+  readonly logger: MemberLogger;
+  readonly onLeaderChange: (leader: string | null) => void;
 }
 
 /** @throws {StartError} E_CONFIG naming the first invalid option. */
 export function resolveOptions(options: StartOptions<never, never, unknown>): Settings {
   const data = parseOptions(OPTIONS, options);
   const { cluster, id, dir, join, joinTimeoutMs, strict, heartbeatMs, snapshotEntries, retryWindowMs } = data;
-  const { tls = null, logger = warningsOnly } = options;
+  const { tls = null, logger = warningsOnly, onLeaderChange = () => {} } = options;
   const members = new Map(Object.entries(data.members));
   const address = members.get(id);
   if (address === undefined) throw invalid("members", `has no URL for this member, ${id}`);
@@ -165,7 +173,8 @@ export function resolveOptions(options: StartOptions<never, never, unknown>): Se
       ...(snapshotEntries === undefined ? {} : { snapshotEntries }),
       ...(retryWindowMs === undefined ? {} : { retryWindowMs }),
     },
-    logger,
+    logger: new MemberLogger(logger, { member: id }),
+    onLeaderChange,
   };
 }
 

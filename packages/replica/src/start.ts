@@ -43,7 +43,7 @@ export interface DurableReplica<Command, Result> extends Replica<Command, Result
 
 /**
  * Starts one member of a replicated state machine. The same call creates the cluster and restarts the member,
- * also after a crash. It resolves without waiting for a quorum, so call `read` before using the state machine.
+ * also after a crash. It resolves without waiting for a quorum, so call `ready` before using the state machine.
  *
  * Rejects with a `StartError`, a `WalError` from `@kv/wal` if the directory is locked or corrupt, a `RaftError`
  * if `machine.restore` fails, or the system error if the port or directory cannot be used.

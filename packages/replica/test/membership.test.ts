@@ -1,10 +1,10 @@
 // Runs the membership procedures of the README and the guide.
 
-import { execFileSync } from "node:child_process";
 import { join } from "node:path";
 import { connect, createServer } from "node:net";
 import { pipeline } from "node:stream";
 import { expect, test } from "vitest";
+import { forceNewCluster } from "../src/index.ts";
 import { linesOf, PATIENT, Site, type Member } from "./cluster.test.support.ts";
 
 const JOIN = { join: true, joinTimeoutMs: 60_000 };
@@ -32,7 +32,10 @@ test("grows from one member to three, and replaces the first member's lost disk 
   await expect(site.start("a", members, JOIN)).rejects.toThrow("a is already a member: remove it first");
   await c.replica.removeMember("a", PATIENT);
   const again = await site.start("a", members, JOIN);
+  await again.replica.ready();
 
+  expect(again.machine.lines).toHaveLength(26);
+  expect(votersOf(again)).toEqual(["a", "b", "c"]);
   expect(await again.replica.propose("back", PATIENT)).toBe(27);
   expect(again.machine.restoreCount).toBeGreaterThan(0);
   expect(again.replica.node.id).not.toBe(a.replica.node.id);
@@ -96,13 +99,29 @@ test("recovers from quorum loss", async () => {
   await linesOf((await site.startAll(members)).b);
   await site.stopAll();
 
-  const script = join(import.meta.dirname, "../../wal/examples/force-new-cluster.mjs");
-  execFileSync(process.execPath, ["--conditions=@kv/source", script, join(site.root, "b")]);
+  await forceNewCluster({ cluster: "test", id: "b", dir: join(site.root, "b") });
 
   const b = await site.start("b", members);
   expect(await b.replica.propose("alone", PATIENT)).toBe(4);
   site.wipe("a");
   expect(await linesOf(await site.start("a", members, JOIN))).toHaveLength(4);
+});
+
+test("forceNewCluster rejects a running, removed or other member, and a directory without one", async () => {
+  const site = new Site();
+  const { a, b } = await site.startAll(await site.addresses(["a", "b"]));
+  const force = (id: string, dir = id): Promise<void> =>
+    forceNewCluster({ cluster: "test", id, dir: join(site.root, dir) });
+  await b.replica.transferLeader("b", PATIENT);
+  await b.replica.removeMember("b", PATIENT);
+  await b.replica.stopped;
+
+  await expect(force("a")).rejects.toMatchObject({ code: "E_LOCKED" });
+  await a.replica.stop();
+  await expect(force("b")).rejects.toThrow("b was removed");
+  await expect(force("b", "a")).rejects.toThrow("belongs to member a");
+  await expect(force("a", "missing")).rejects.toThrow("does not exist");
+  await expect(force("a", ".")).rejects.toThrow("is not a member's data directory");
 });
 
 test("while a member is down, another can move, and a removal that loses quorum is rejected", async () => {

@@ -10,6 +10,12 @@ export interface WaitOptions {
 
 export const DEFAULT_TIMEOUT_MS = 5_000;
 
+/** Starts the timeout of a call with several steps. The returned function gives the options for the next step. */
+export function startDeadline(clock: Clock, options: WaitOptions): () => WaitOptions {
+  const deadlineMs = clock.now() + (options.timeoutMs ?? DEFAULT_TIMEOUT_MS);
+  return () => ({ ...options, timeoutMs: Math.max(0, deadlineMs - clock.now()) });
+}
+
 /** Settles once, through its owner, the timeout or the signal. Later attempts are ignored. */
 export class Waiter<T> {
   readonly promise: Promise<T>;

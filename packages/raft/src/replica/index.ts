@@ -7,6 +7,7 @@
 
 export { runReplica } from "./replica.ts";
 export { CommandError } from "./outcome.ts";
+export type { ReplicaMetrics } from "./metrics.ts";
 export type {
   AnyMachine,
   MemberRecord,

@@ -1,8 +1,10 @@
 // The public types of a replica.
 
 import type { MemoryStorage } from "../memory-storage.ts";
+import type { Message } from "../message.ts";
 import type { Clock, RaftNode, SnapshotFiles, StableStorage, Transport, WaitOptions } from "../node/index.ts";
 import type { NodeId } from "../types.ts";
+import type { ReplicaMetrics } from "./metrics.ts";
 
 /**
  * Your state machine. It starts empty: the replica rebuilds it at each start from the latest snapshot and the
@@ -84,13 +86,18 @@ export interface Replica<Command, Result> extends AsyncDisposable {
   readonly leader: string | null;
   /** The members, as far as this member has applied the raft log. */
   readonly members: readonly ReplicaMember[];
-  /** The raft node, for `status`, events and `transferLeader`. Do not propose or change members through it. */
+  /** The raft node, for debugging. It uses raft IDs instead of names. Do not propose or change members through it. */
   readonly node: RaftNode;
   /**
    * Resolves when the replica has released its resources, after `stop` or its removal from the cluster. Rejects
    * with E_FATAL if the disk or the state machine failed. If that rejection is unhandled, Node.js exits.
    */
   readonly stopped: Promise<"stopped" | "removed">;
+  /**
+   * Waits until this member is a voter and has applied every command acknowledged before this call. It has no
+   * timeout by default, because catching up takes as long as the state is large. Rejects like `read`.
+   */
+  ready(options?: WaitOptions): Promise<void>;
   /**
    * Replicates a command, and resolves with its result once this member has applied it. The command is resent
    * after leader changes and lost connections, and applied at most once. Concurrent commands may be reordered.
@@ -111,12 +118,24 @@ export interface Replica<Command, Result> extends AsyncDisposable {
    * After E_UNKNOWN the removal may still take effect.
    */
   removeMember(id: string, options?: WaitOptions): Promise<void>;
-  /** Transfers leadership if this member leads, rejects pending calls and releases all resources. Idempotent. */
+  /**
+   * Resolves once the member `id` is the leader. Rejects with E_CONFIG if there is no such member, with
+   * E_UNAVAILABLE if it is a learner or is not elected in time, or like `read`.
+   */
+  transferLeader(id: string, options?: WaitOptions): Promise<void>;
+  /** Returns this member's current metrics. */
+  metrics(): ReplicaMetrics;
+  /**
+   * Rejects new commands, and waits up to five election timeouts for this member's pending ones. Then it transfers
+   * leadership if this member leads, rejects the remaining calls and releases all resources. Idempotent.
+   */
   stop(): Promise<void>;
 }
 
-/** A replica, plus the methods that connect it to a transport. Pass received messages to `node.step`. */
+/** A replica, plus the methods that connect it to a transport. */
 export interface ReplicaDriver<Command, Result> extends Replica<Command, Result> {
+  /** Accepts a message from a peer. See `RaftNode.step`. */
+  step(message: Message): void;
   /**
    * Adds a learner, which the leader promotes once it has caught up. Idempotent. Rejects like `removeMember`,
    * with E_CONF_CHANGE if the name or node ID is taken. It replaces a learner of that name that has never started.
@@ -184,6 +203,11 @@ export interface ReplicaOptions<Command, Result, Machine = ReplicatedMachine<Com
   readonly onSnapshotError: (error: unknown) => void;
   /** Called whenever the members or their addresses may have changed, including during `runReplica`. */
   readonly onMembers?: (members: readonly ReplicaMember[]) => void;
+  /**
+   * Called with each new value of `Replica.leader`, and with null once the replica stops. An exception is fatal.
+   * A deposed leader may learn of it late, so two members can both believe that they lead.
+   */
+  readonly onLeaderChange?: (leader: string | null) => void;
   /** Called once after the node has stopped, to close the transport. */
   readonly onStop?: () => Promise<void>;
 }

@@ -4,7 +4,7 @@
 import { RaftError } from "../errors.ts";
 import type { Clock, RaftNode, WaitOptions } from "../node/index.ts";
 import { unknownOutcome } from "../node/proposal.ts";
-import { DEFAULT_TIMEOUT_MS, Waiter } from "../node/waiter.ts";
+import { startDeadline, Waiter } from "../node/waiter.ts";
 import { ConfChangeType, Role, type ConfChange, type NodeId } from "../types.ts";
 import type { MemberRecord, ReplicaMember } from "./interfaces.ts";
 import { memberContext, type Membership } from "./membership.ts";
@@ -100,9 +100,9 @@ export class MemberChanges {
   // Waits until the local membership is current. The returned function gives the options with the time that is left.
   async #catchUp(options: WaitOptions): Promise<() => WaitOptions> {
     const { node, clock } = this.#options;
-    const deadlineMs = clock.now() + (options.timeoutMs ?? DEFAULT_TIMEOUT_MS);
+    const remaining = startDeadline(clock, options);
     await node.read(options);
-    return () => ({ ...options, timeoutMs: Math.max(0, deadlineMs - clock.now()) });
+    return remaining;
   }
 
   // Resolves as soon as a quorum of the voters that are not being removed has responded.

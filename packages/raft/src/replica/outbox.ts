@@ -62,6 +62,11 @@ export class Outbox<Result> {
     return this.#epoch !== 0;
   }
 
+  /** The results of the commands that are pending now. */
+  get results(): Promise<Result>[] {
+    return Array.from(this.#pending.values(), ({ waiter }) => waiter.promise);
+  }
+
   /** Sends a command and waits for its outcome. See `Replica.propose`. */
   async propose(command: unknown, options: ProposeOptions): Promise<Result> {
     options.signal?.throwIfAborted();

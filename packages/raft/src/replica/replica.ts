@@ -7,8 +7,10 @@
 import { messageOf } from "@kv/shared/error-message";
 import { fatal } from "../assert.ts";
 import { RaftError } from "../errors.ts";
+import type { Message } from "../message.ts";
 import type { InternalSnapshotPolicy } from "../node/auto-snapshots.ts";
 import { RaftNode, type SubmitOutcome, type WaitOptions } from "../node/index.ts";
+import { startDeadline, Waiter } from "../node/waiter.ts";
 import { DEFAULT_ELECTION_TICKS } from "../options.ts";
 import { NONE, Role, type NodeId } from "../types.ts";
 import { encodeRelease, encodeSession } from "./format.ts";
@@ -20,8 +22,10 @@ import type {
   ReplicaMember,
   ReplicaOptions,
 } from "./interfaces.ts";
+import { maybeStepDown, transferByName } from "./leadership.ts";
 import { MemberChanges } from "./member-changes.ts";
 import { memberContext } from "./membership.ts";
+import { metricsOf, type ReplicaMetrics } from "./metrics.ts";
 import { Outbox } from "./outbox.ts";
 import type { Outcome } from "./outcome.ts";
 import { ReplicatedState } from "./replicated-state.ts";
@@ -31,6 +35,8 @@ const DEFAULT_HEARTBEAT_MS = 100;
 const DEFAULT_RETRY_WINDOW_MS = 30_000;
 /** Limits the cost of encoding the request IDs: a snapshot follows at least one entry per this many IDs. */
 const REQUESTS_PER_ENTRY = 2;
+/** How many election timeouts `stop` waits for pending commands. It outlasts a failover with a split vote. */
+const DRAIN_ELECTIONS = 5;
 /** A nonce combines two random numbers below this limit. */
 const NONCE_HALF = 2 ** 26;
 
@@ -69,7 +75,14 @@ export class ReplicaNode<Command, Result> implements ReplicaDriver<Command, Resu
   /** When this member stops because it was removed, or Infinity. */
   #exitMs = Number.POSITIVE_INFINITY;
   #failure: RaftError | null = null;
+  /** Set from the call to `stop` on. New commands are then rejected. */
   #stopping: Promise<void> | null = null;
+  /** Resolves when `stop` no longer waits for pending commands. */
+  readonly #drained = Promise.withResolvers<void>();
+  /** Set after that wait. Nothing is sent or resent from then on. */
+  #isHalted = false;
+  /** The last value that was passed to `onLeaderChange`. */
+  #reportedLeader: string | null = null;
 
   /** @param onOutcome observes the outcome of each command, for `TestCluster`. */
   constructor(
@@ -109,7 +122,8 @@ export class ReplicaNode<Command, Result> implements ReplicaDriver<Command, Resu
     });
     this.node.on("dropped", (data) => this.returned(data));
     this.node.on("leader", ({ lead }) => {
-      if (lead !== NONE) this.onLeaderReconnected();
+      if (lead === NONE) this.#schedule();
+      else this.onLeaderReconnected();
     });
     if (options.confirmed !== undefined) void this.#awaitConfirmation(options.confirmed);
     const { failure } = options;
@@ -124,6 +138,20 @@ export class ReplicaNode<Command, Result> implements ReplicaDriver<Command, Resu
 
   get members(): readonly ReplicaMember[] {
     return this.#state.membership.members;
+  }
+
+  async ready({ timeoutMs = Number.POSITIVE_INFINITY, ...options }: WaitOptions = {}): Promise<void> {
+    const { self, clock } = this.#options;
+    const remaining = startDeadline(clock, { ...options, timeoutMs });
+    const timeoutError = (): RaftError =>
+      new RaftError("E_UNAVAILABLE", `timed out before ${self.id} became a voter`);
+    // Compare raft IDs, because the raft log can have an earlier member of the same name.
+    while (this.#state.membership.get(self.nodeId)?.isLearner !== false) {
+      if (this.#isHalted) throw this.#stopError();
+      const nextTick = new Waiter<void>(clock, remaining(), timeoutError);
+      await nextTick.promise.finally(clock.after(this.#heartbeatMs, () => nextTick.resolve()));
+    }
+    await this.read(remaining());
   }
 
   propose(command: Command, options: ProposeOptions = {}): Promise<Result> {
@@ -144,6 +172,20 @@ export class ReplicaNode<Command, Result> implements ReplicaDriver<Command, Resu
 
   removeMember(id: string, options: WaitOptions = {}): Promise<void> {
     return this.#changes.remove(id, options);
+  }
+
+  async transferLeader(id: string, options: WaitOptions = {}): Promise<void> {
+    const remaining = startDeadline(this.#options.clock, options);
+    await this.read(options);
+    await transferByName(this.node, this.#state.membership, id, remaining());
+  }
+
+  metrics(): ReplicaMetrics {
+    return metricsOf(this.node.status(), this.members, this.#outbox.results.length);
+  }
+
+  step(message: Message): void {
+    this.node.step(message);
   }
 
   get firstNonce(): number | null | undefined {
@@ -285,14 +327,26 @@ export class ReplicaNode<Command, Result> implements ReplicaDriver<Command, Resu
 
   #advance(): void {
     // `node` is missing if the constructor threw after restoring a snapshot.
-    if (this.#stopping !== null || (this.node as RaftNode | undefined) === undefined) return;
+    if (this.#isHalted || (this.node as RaftNode | undefined) === undefined) return;
     if (this.#failure !== null || this.#options.clock.now() >= this.#exitMs) {
+      this.#drained.resolve(); // no pending command can finish
       void this.stop(); // `stopped` reports the result
       return;
     }
     if (this.#outbox.isOpen) this.#outbox.sendDue();
     else this.#maybeOpenSession();
     this.#changes.advance();
+    this.#maybeReportLeader(this.leader);
+  }
+
+  #maybeReportLeader(leader: string | null): void {
+    if (leader === this.#reportedLeader) return;
+    this.#reportedLeader = leader;
+    try {
+      this.#options.onLeaderChange?.(leader);
+    } catch (error) {
+      this.#fail(error);
+    }
   }
 
   // Requests the session after the last one that this member has applied. If the raft log holds a later one, the
@@ -310,9 +364,12 @@ export class ReplicaNode<Command, Result> implements ReplicaDriver<Command, Resu
   }
 
   async #stop(): Promise<void> {
+    await this.#drain();
+    this.#isHalted = true;
     this.#cancelTimer();
+    this.#maybeReportLeader(null);
     try {
-      await this.#maybeTransferLeadership();
+      await maybeStepDown(this.node, this.#state.membership, { timeoutMs: this.#electionMs });
       await this.node.stop();
     } finally {
       this.#outbox.rejectAll(this.#stopError());
@@ -321,23 +378,13 @@ export class ReplicaNode<Command, Result> implements ReplicaDriver<Command, Resu
     }
   }
 
-  // Spares the cluster an election timeout without a leader.
-  async #maybeTransferLeadership(): Promise<void> {
-    const { node } = this;
-    const followers = this.members.filter(({ nodeId, isLearner }) => nodeId !== node.id && !isLearner);
-    if (node.role !== Role.Leader || followers.length === 0) return;
-    const options = { timeoutMs: this.#electionMs };
-    try {
-      // Commit an empty entry first. In an idle cluster, a member that is down is as up to date as the others.
-      await node.propose(new Uint8Array(), options);
-      const { progress } = node.status();
-      const matchOf = ({ nodeId }: ReplicaMember): number => progress?.[nodeId]?.match ?? 0;
-      const [transferee] = followers.toSorted((a, b) => matchOf(b) - matchOf(a));
-      if (progress !== null) await node.transferLeader(transferee!.nodeId, options);
-    } catch (error) {
-      // There is no quorum, or the transferee has just failed. The remaining members hold an election instead.
-      if (!(error instanceof RaftError)) throw error;
-    }
+  // Ticks continue meanwhile, so that commands are resent after a failover.
+  async #drain(): Promise<void> {
+    const { promise, resolve } = this.#drained;
+    void Promise.allSettled(this.#outbox.results).then(() => resolve());
+    const cancel = this.#options.clock.after(DRAIN_ELECTIONS * this.#electionMs, resolve);
+    await promise;
+    cancel();
   }
 
   #stopError(): RaftError {
