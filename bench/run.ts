@@ -24,6 +24,7 @@ const BENCHMARKS = new Map([
   ["operations", [file("scenarios/operation-table")]],
   ["page", [file("scenarios/main"), ...PAGE_OPTIONS]],
   ["recipes", [FROM_SOURCE, file("experiments/recipes/recipes")]],
+  ["replica", [file("experiments/replica/replica")]],
   ["render", [file("report/render")]],
   ["size", [file("scenarios/size")]],
   ["snapshot", [file("experiments/snapshot")]],

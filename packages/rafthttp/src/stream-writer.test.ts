@@ -31,6 +31,23 @@ test("batches messages that are sent synchronously into one chunk", async () => 
   expect(indexesOf((await second).value)).toEqual([4]);
 });
 
+test.each([
+  { output: { isSent: true }, isReused: true },
+  { output: { isSent: false }, isReused: false },
+  { output: null, isReused: false },
+])("reuses a chunk's buffer only once it is sent: $output", async ({ output, isReused }) => {
+  const { writer } = setUp();
+  writer.output = output;
+
+  writer.send(append(1));
+  const first = (await writer.next()).value;
+  writer.send(append(2));
+  const second = (await writer.next()).value;
+
+  expect(indexesOf(second)).toEqual([2]);
+  expect(indexesOf(first)).toEqual(isReused ? [2] : [1]);
+});
+
 test("does not encode more until the previous chunk is written", async () => {
   const { writer, events } = setUp();
   writer.send(append(1));

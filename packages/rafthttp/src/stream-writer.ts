@@ -33,12 +33,18 @@ export type StreamEnded = (writer: StreamWriter, reason: string | null, lost: re
 export class StreamWriter implements AsyncIterableIterator<Uint8Array> {
   /** Lets the HTTP engine write each chunk immediately, instead of waiting for more. */
   readonly isBatched = true;
+  /**
+   * Set by an HTTP engine that knows when a chunk has reached the kernel. The next chunk then reuses its buffer, because
+   * V8 starts a full garbage collection for every 64 MiB of new buffers.
+   */
+  output: { readonly isSent: boolean } | null = null;
   readonly #context: TransportContext;
   readonly #peer: NodeId;
   readonly #encoder: FrameEncoder;
   readonly #onEnded: StreamEnded;
   #queue: Message[] = [];
   #headOffset = 0;
+  /** Invariant: it is empty, unless the latest chunk is a view of it. */
   #writer = new Writer();
   #waiting: ((result: IteratorResult<Uint8Array, undefined>) => void) | null = null;
   #isFlushScheduled = false;
@@ -145,7 +151,10 @@ export class StreamWriter implements AsyncIterableIterator<Uint8Array> {
   };
 
   #encodeChunk(): Uint8Array | null {
+    if (!this.#isHeartbeatDue && this.#queue.length === 0) return null;
     const { stats, clock } = this.#context;
+    if (this.#writer.length > 0 && this.output?.isSent !== true) this.#writer = new Writer(this.#writer.length);
+    this.#writer.reset();
     if (this.#isHeartbeatDue) this.#encoder.writeLinkHeartbeat(this.#writer);
     this.#isHeartbeatDue = false;
     while (this.#headOffset < this.#queue.length && this.#writer.length < CHUNK_BYTES) {
@@ -161,8 +170,7 @@ export class StreamWriter implements AsyncIterableIterator<Uint8Array> {
       this.#queue = [];
       this.#headOffset = 0;
     }
-    if (this.#writer.length === 0) return null;
-    const chunk = this.#writer.take();
+    const chunk = this.output === null ? this.#writer.take() : this.#writer.view();
     // release a buffer that a huge entry has grown
     if (chunk.length > 2 * CHUNK_BYTES) this.#writer = new Writer();
     this.#chunkIsOut = true;

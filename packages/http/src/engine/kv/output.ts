@@ -37,10 +37,14 @@ export class Output implements Batched {
     return this.#socket.destroyed;
   }
 
+  /** Whether the kernel has all bytes that were written, so that their buffers may be reused. */
+  get isSent(): boolean {
+    return this.#socket.writableLength === 0 && this.#socket instanceof Socket;
+  }
+
   /** After `flush`, whether destroying the socket loses nothing: the kernel has all output, and no TLS alert is due. */
   get mayClose(): boolean {
-    const socket = this.#socket;
-    return socket.writableLength === 0 && socket instanceof Socket && !(socket instanceof TLSSocket);
+    return this.isSent && !(this.#socket instanceof TLSSocket);
   }
 
   /**

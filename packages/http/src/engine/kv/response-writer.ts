@@ -127,6 +127,7 @@ export async function writeStream(
   form: ResponseFormat,
   iterator: AsyncIterator<Uint8Array | string>,
 ): Promise<void> {
+  if ("output" in iterator) iterator.output = output; // a peer stream reuses its buffer once that is sent
   let missingBytes = 0;
   const write = ({ done, value }: IteratorResult<Uint8Array | string>): boolean => {
     if (output.isGone) return false;
