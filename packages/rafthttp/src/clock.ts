@@ -19,35 +19,3 @@ export const systemClock: Clock = {
   // Node.js rounds a delay down, so a caller with a deadline would need a second timer.
   after: (delayMs, callback) => startBackgroundTimer(Math.ceil(delayMs), callback),
 };
-
-/** Calls back after `limitMs` without progress. Recording progress does not touch the timer. */
-export class IdleTimeout {
-  readonly #clock: Clock;
-  readonly #limitMs: number;
-  readonly #onTimeout: () => void;
-  #touchedAt: number;
-  #cancel: () => void;
-
-  constructor(clock: Clock, limitMs: number, onTimeout: () => void) {
-    this.#clock = clock;
-    this.#limitMs = limitMs;
-    this.#onTimeout = onTimeout;
-    this.#touchedAt = clock.now();
-    this.#cancel = clock.after(limitMs, this.#check);
-  }
-
-  /** Records progress. Safe to call after `end`. */
-  touch(): void {
-    this.#touchedAt = this.#clock.now();
-  }
-
-  end(): void {
-    this.#cancel();
-  }
-
-  readonly #check = (): void => {
-    const leftMs = this.#touchedAt + this.#limitMs - this.#clock.now();
-    if (leftMs > 0) this.#cancel = this.#clock.after(leftMs, this.#check);
-    else this.#onTimeout();
-  };
-}

@@ -1,12 +1,12 @@
 // Sends one message per POST /raft. The pipeline carries snapshots, and all messages while a stream is down.
 
+import { IdleTimeout } from "@kv/shared/idle-timeout";
 import { Readable } from "node:stream";
 import { isKnownToEtcd2, MessageType, type Message, type NodeId } from "@kv/raft";
 import { encodeMessage } from "@kv/raft/codec";
 import { messageSize } from "@kv/raft/internal";
 import { messageOf } from "@kv/shared/error-message";
 import { CAPABILITY_HEADER, protocolOf, type Capabilities } from "./capabilities.ts";
-import { IdleTimeout } from "./clock.ts";
 import type { TransportContext } from "./context.ts";
 import { TransportError } from "./errors.ts";
 import type { WarningLimiter } from "./log.ts";

@@ -2,6 +2,7 @@
 // redials indefinitely.
 
 import type { NodeId } from "@kv/raft";
+import { IdleTimeout } from "@kv/shared/idle-timeout";
 import type { Dispatcher } from "undici";
 import {
   CAPABILITY_HEADER,
@@ -10,7 +11,6 @@ import {
   RELEASE_TOO_OLD,
   type Capabilities,
 } from "./capabilities.ts";
-import { IdleTimeout } from "./clock.ts";
 import type { TransportContext } from "./context.ts";
 import { PROCESS_HEADER } from "./duplicate-member.ts";
 import { TransportError } from "./errors.ts";

@@ -153,7 +153,8 @@ export class StreamWriter implements AsyncIterableIterator<Uint8Array> {
   #encodeChunk(): Uint8Array | null {
     if (!this.#isHeartbeatDue && this.#queue.length === 0) return null;
     const { stats, clock } = this.#context;
-    if (this.#writer.length > 0 && this.output?.isSent !== true) this.#writer = new Writer(this.#writer.length);
+    if (this.#writer.length > 0 && this.output?.isSent !== true)
+      this.#writer = new Writer(this.#writer.length);
     this.#writer.reset();
     if (this.#isHeartbeatDue) this.#encoder.writeLinkHeartbeat(this.#writer);
     this.#isHeartbeatDue = false;

@@ -2,7 +2,7 @@
 
 import { randomInt } from "node:crypto";
 import { NONE, type Message } from "@kv/raft";
-import { systemClock } from "@kv/raft/node";
+import { systemClock, type StableStorage } from "@kv/raft/node";
 import { runReplica, type AnyMachine, type ReplicaDriver } from "@kv/raft/replica";
 import type { StoredMembership } from "@kv/raft/internal";
 import {
@@ -14,7 +14,9 @@ import {
 } from "@kv/rafthttp";
 import { forwardedProposals, WarningLimiter } from "@kv/rafthttp/internal";
 import { WalError, type OpenedStorage } from "@kv/wal";
+import { DeferredCommits } from "@kv/wal/internal";
 import { BootstrapGuard } from "./bootstrap-guard.ts";
+import { CommitNotices } from "./commit-notices.ts";
 import type { Identity } from "./identity.ts";
 import { divergenceGuard } from "./log-divergence.ts";
 import type { Settings } from "./options.ts";
@@ -105,10 +107,13 @@ export async function connect<Command, Result>(
       ...settings.driver,
       machine,
       memory: storage.memory,
-      stable: storage.stable,
+      stable: withDeferredCommits(storage.stable),
       snapshotFiles: storage.stable.snapshotFiles,
       // The peers are unknown until the snapshot is restored.
-      transport: { send: (messages) => transport.send(isRestored ? messages : []) },
+      transport: new CommitNotices(
+        { send: (messages) => transport.send(isRestored ? messages : []) },
+        systemClock,
+      ),
       reportsSnapshots: true,
       clock: systemClock,
       random: (n) => randomInt(n),
@@ -176,6 +181,15 @@ export async function connect<Command, Result>(
     announce: (from, url) => peers.announce(from, url),
   });
   return { replica, handler };
+}
+
+function withDeferredCommits(stable: StableStorage): StableStorage {
+  const commits = new DeferredCommits(transportClock);
+  return {
+    save: (batch) => stable.save(commits.prepare(batch)),
+    saveSnapshot: (snapshot) => stable.saveSnapshot(snapshot),
+    close: () => stable.close(),
+  };
 }
 
 function receiverFor<Command, Result>(

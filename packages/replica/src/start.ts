@@ -8,7 +8,7 @@ import type { AnyMachine, Replica } from "@kv/raft/replica";
 import { readMembership } from "@kv/raft/internal";
 import type { HttpHandler } from "@kv/rafthttp";
 import { nodeFileSystem, openStorage, type OpenedStorage } from "@kv/wal";
-import { lockDirectory } from "@kv/wal/internal";
+import { lockDirectory, PREALLOCATED_FORMAT } from "@kv/wal/internal";
 import { writeBackup } from "./backup.ts";
 import { connect } from "./connect.ts";
 import { checkRunningMembers, isNewlyForced } from "./directory-copy.ts";
@@ -81,12 +81,14 @@ export async function startReplica<Command, Result>(
       nodeId: owner.nodeId,
       clusterId: owner.walClusterId ?? owner.clusterId,
       ...RETENTION,
+      preallocate: true,
       lazySnapshot: "restoreStream" in options.machine,
       logger,
     });
     // Closures must not capture `storage`, which retains the snapshot and entries that were loaded.
     const { stable, memory } = storage;
     cleanups.push(() => stable.close());
+    await stable.raiseFormat(PREALLOCATED_FORMAT);
     const identity = await prepareIdentity(settings, owner, storage, found !== null);
     if (identity !== owner) await writeIdentity(dir, identity);
     const stored = await readMembership(memory);

@@ -5,7 +5,6 @@
  * @module
  */
 
-export { IdleTimeout } from "../clock.ts";
 export { peerConnector } from "../dispatcher.ts";
 export { DivergenceGuard, isOutvoted, type Comparison } from "../divergence-guard.ts";
 export { systemHosts } from "../dns-cache.ts";

@@ -13,4 +13,6 @@ export { detectDataDir, migrateDataDir } from "../data-dir.ts";
 export { lockDirectory } from "../lock.ts";
 export { SEGMENT_SIZE_BYTES } from "../options.ts";
 export { checkDataDirEmpty } from "../seed.ts";
+export { PREALLOCATED_FORMAT } from "../preallocator.ts";
+export { DeferredCommits } from "../storage/deferred-commits.ts";
 export { createStorage } from "../storage/open-storage.ts";

@@ -1,8 +1,13 @@
 import type { SaveBatch } from "@kv/raft/node";
 import * as fc from "fast-check";
-import { expect, test } from "vitest";
-import { ManualClock } from "../../../test/support/server.ts";
+import { startTimer } from "@kv/shared/timer";
+import { afterEach, beforeEach, expect, test, vi } from "vitest";
 import { DeferredCommits } from "./deferred-commits.ts";
+
+const clock = { now: () => Date.now(), after: startTimer };
+
+beforeEach(() => void vi.useFakeTimers());
+afterEach(() => void vi.useRealTimers());
 
 const COMMIT: SaveBatch = { hardState: null, entries: [], snapshot: null, mustSync: false };
 const BUSY = { saveCount: 100, gapMs: 1, mustSync: false };
@@ -13,17 +18,16 @@ test.each([
   { name: "saves with long gaps do not make a member busy", ...BUSY, gapMs: 101, delaysMs: [] },
   { name: "a save with an fsync does not wait", ...BUSY, mustSync: true, delaysMs: [] },
 ])("$name", ({ saveCount, gapMs, mustSync, delaysMs }) => {
-  const clock = new ManualClock();
   const commits = new DeferredCommits(clock);
   for (let n = 0; n < saveCount; n++) {
     commits.prepare(COMMIT);
-    clock.advance(gapMs);
+    vi.advanceTimersByTime(gapMs);
   }
   const startMs = clock.now();
   const flushes: number[] = [];
 
   commits.prepare({ ...COMMIT, mustSync }).flushLater?.(() => flushes.push(clock.now() - startMs));
-  clock.advance(1_000);
+  vi.advanceTimersByTime(1_000);
 
   expect(flushes).toEqual(delaysMs);
 });
@@ -31,7 +35,6 @@ test.each([
 test("a deferred save is flushed after 10 ms, unless a write has included it by then", async () => {
   const duration = fc.integer({ min: 0, max: 25 });
   const property = fc.property(fc.array(fc.record({ waitMs: duration, gapMs: duration })), (saves) => {
-    const clock = new ManualClock();
     const commits = new DeferredCommits(clock);
     for (let n = 0; n < 100; n++) commits.prepare(COMMIT);
 
@@ -39,9 +42,9 @@ test("a deferred save is flushed after 10 ms, unless a write has included it by 
       const startMs = clock.now();
       const flushes: number[] = [];
       const cancel = commits.prepare(COMMIT).flushLater!(() => flushes.push(clock.now() - startMs));
-      clock.advance(waitMs);
+      vi.advanceTimersByTime(waitMs);
       cancel();
-      clock.advance(gapMs);
+      vi.advanceTimersByTime(gapMs);
 
       expect(flushes).toEqual(waitMs >= 10 ? [10] : []);
     }
@@ -52,12 +55,11 @@ test("a deferred save is flushed after 10 ms, unless a write has included it by 
 test("a commit index is deferred exactly if no pause lies within the last 100 saves", async () => {
   const burst = fc.record({ saveCount: fc.integer({ min: 1, max: 150 }), gapMs: fc.constantFrom(0, 1, 100) });
   const property = fc.property(fc.array(burst, { maxLength: 5 }), (bursts) => {
-    const clock = new ManualClock();
     const commits = new DeferredCommits(clock);
 
     for (const { saveCount, gapMs } of bursts) {
       const deferred = Array.from({ length: saveCount }, (_, at) => {
-        clock.advance(at === 0 ? 101 : gapMs);
+        vi.advanceTimersByTime(at === 0 ? 101 : gapMs);
         return commits.prepare(COMMIT).flushLater !== undefined;
       });
 

@@ -4,9 +4,8 @@
 // A commit index is never fsynced, and after a crash the member learns it again from a quorum.
 
 import type { SaveBatch } from "@kv/raft/node";
-import { IdleTimeout } from "@kv/rafthttp/internal";
-import type { SaveOptions } from "@kv/wal";
-import type { Clock } from "../../runtime/clock.ts";
+import { IdleTimeout, type IdleClock } from "@kv/shared/idle-timeout";
+import type { SaveOptions } from "../options.ts";
 
 /** How long a commit index waits for the next save. */
 const DEFER_MS = 10;
@@ -19,7 +18,7 @@ const BUSY_AFTER = 100;
 
 /** Decides which saves the WAL may defer. */
 export class DeferredCommits {
-  readonly #clock: Clock;
+  readonly #clock: IdleClock;
   #lastSaveMs = Number.NEGATIVE_INFINITY;
   #busyCount = 0;
   /** Writes the deferred save. It is null if a later write has included that save. */
@@ -27,7 +26,7 @@ export class DeferredCommits {
   /** Consecutive saves share it, because a timer for each costs 1% of a write. Invariant: it is set while `#flush` is. */
   #timeout: IdleTimeout | null = null;
 
-  constructor(clock: Clock) {
+  constructor(clock: IdleClock) {
     this.#clock = clock;
   }
 
