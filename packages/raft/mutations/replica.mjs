@@ -29,7 +29,7 @@ export const REPLICA = [
   {
     row: 505,
     name: "a snapshot loses the request IDs",
-    edits: [["replica/format.ts", "sessions.remember(record[1], record[2]);", "return;"]],
+    edits: [["replica/format.ts", "sessions.remember(record[1], record[2], record[3]);", "return;"]],
     tests: ["replica/replica"],
   },
   {
@@ -59,7 +59,7 @@ export const REPLICA = [
   {
     row: 509,
     name: "a command is sent in format 1",
-    edits: [["replica/replica.ts", "retention === null ? 0 : ", ""]],
+    edits: [["replica/replica.ts", "if (format === 1) this.#request", "if (false) this.#request"]],
     tests: ["replica/retry-window.slow"],
   },
   {

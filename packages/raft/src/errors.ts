@@ -16,6 +16,7 @@ export type RaftErrorCode =
   | "E_UNAVAILABLE"
   | "E_CONF_CHANGE"
   | "E_BUSY"
+  | "E_REQUEST_ID_REUSED"
   | "E_LOST"
   | "E_UNKNOWN"
   | "E_FATAL";

@@ -13,7 +13,7 @@ import { fetchStatus, requestJoin, STATUS_TIMEOUT_MS, type PeerStatus } from "./
 const JOIN_REQUEST_TIMEOUT_MS = 7_000;
 const JOIN_RETRY_MS = 250;
 /** See "Formats" in guide/data-directory.md. */
-const SUPPORTED_FORMAT = 2;
+const SUPPORTED_FORMAT = 3;
 
 /**
  * Checks that no reachable member contradicts this member's bootstrap. In particular, a member that lost its disk

@@ -14,7 +14,11 @@ export { RaftError } from "@kv/raft";
 export { CommandError } from "@kv/raft/replica";
 export type {
   AnyMachine,
+  ApplyContext,
+  CommandErrorOptions,
+  PersistentMachine,
   ProposeOptions,
+  Receipt,
   Replica,
   ReplicaMember,
   ReplicaMetrics,

@@ -28,11 +28,12 @@ export interface StartOptions<Command, Result, Machine = ReplicatedMachine<Comma
    * members. Later it needs only this member, and other entries are tried before the stored addresses.
    */
   readonly members: Readonly<Record<string, string>>;
-  /** The state machine, which must be empty. */
+  /** The state machine. It must be empty, unless it is a `PersistentMachine`. */
   readonly machine: Machine;
   /**
-   * If true, only a `CommandError` from `apply` rejects a command, and any other exception stops this member.
-   * Default false: such an exception is logged and rejects the command, so a local failure makes this member diverge.
+   * By default, any exception from `apply` but a `CommandError` stops this member. It only rejects a command
+   * from before the upgrade of the cluster's last member of 1.5. True stops the member for
+   * those commands too. False rejects every such command, so a local failure makes this member diverge.
    */
   readonly strict?: boolean;
   /** How long the cluster remembers a `requestId` at least. The leader's value counts. Default 30,000 ms. */
@@ -100,7 +101,7 @@ const OPTIONS = z.strictObject({
       ({ restore, restoreStream }) => (restore ?? restoreStream) !== undefined,
       "needs restore or restoreStream",
     ),
-  strict: z.boolean().default(false),
+  strict: z.boolean().optional(),
   retryWindowMs: z.number().positive().optional(),
   join: z.boolean().default(false),
   joinTimeoutMs: z.number().positive().default(30_000),
@@ -168,7 +169,7 @@ export function resolveOptions(options: StartOptions<never, never, unknown>): Se
     listen,
     tls,
     driver: {
-      strict,
+      ...(strict === undefined ? {} : { strict }),
       heartbeatMs,
       ...(snapshotEntries === undefined ? {} : { snapshotEntries }),
       ...(retryWindowMs === undefined ? {} : { retryWindowMs }),

@@ -12,10 +12,10 @@ function failOnce(machine: Ledger, error: Error): void {
   });
 }
 
-test("in strict mode, a local exception stops the member, which catches up after a restart", async () => {
+test("a local exception stops the member, which catches up after a restart", async () => {
   const site = new Site();
   const members = await site.addresses(["a", "b", "c"]);
-  const { a, c } = await site.startAll(members, { strict: true });
+  const { a, c } = await site.startAll(members);
   const cause = new Error("disk full");
   await linesOf(c);
   failOnce(c.machine, cause);
@@ -32,7 +32,7 @@ test("in strict mode, a local exception stops the member, which catches up after
 test("a cluster that a command has stopped recovers once apply rejects that command", async () => {
   const site = new Site();
   const members = await site.addresses(["a"]);
-  const { a } = await site.startAll(members, { strict: true });
+  const { a } = await site.startAll(members);
   failOnce(a.machine, new Error("bug"));
   await Promise.allSettled([a.replica.propose("fatal", PATIENT), a.replica.stopped]);
   const machine = new Ledger();
@@ -41,7 +41,7 @@ test("a cluster that a command has stopped recovers once apply rejects that comm
     return Ledger.prototype.apply.call(machine, line);
   });
 
-  const { replica } = await site.start("a", members, { machine, strict: true });
+  const { replica } = await site.start("a", members, { machine });
   await replica.propose("next", PATIENT);
 
   expect(apply.mock.calls.map(([line]) => line)).toEqual(["a", "fatal", "next"]);

@@ -249,7 +249,7 @@ test("a single member that lost its WAL does not start with an empty state", asy
   await expect(site.start("a", members)).rejects.toThrow("a has run before, but has no WAL");
 });
 
-test("rejects an older version's request to join once the cluster uses format 2", async () => {
+test("rejects an older version's request to join once the cluster uses format 3", async () => {
   const site = new Site();
   const { b, ...members } = await site.addresses(["a", "b"]);
   const { a } = await site.startAll(members);
@@ -259,7 +259,7 @@ test("rejects an older version's request to join once the cluster uses format 2"
 
   const response = await fetch(`${members.a}/replica/join`, { method: "POST", body });
 
-  expect(await response.json()).toEqual({ outcome: "rejected", reason: expect.stringContaining("format 2") });
+  expect(await response.json()).toEqual({ outcome: "rejected", reason: expect.stringContaining("format 3") });
   expect(a.replica.members).toHaveLength(1);
 });
 

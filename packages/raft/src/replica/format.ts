@@ -3,15 +3,16 @@
 
 import { PrefetchedChunks } from "../node/snapshot-chunks.ts";
 import type { NodeId } from "../types.ts";
+import { crc32 } from "./checksum.ts";
 import { ChunkReader, concat, NEWLINE } from "./chunk-reader.ts";
 import type { MemberRecord, ReplicaMember } from "./interfaces.ts";
 import { parseJson, utf8 } from "./json.ts";
 import { Membership } from "./membership.ts";
 import type { Outcome } from "./outcome.ts";
-import { Sessions, type CommandId, type Retention } from "./sessions.ts";
+import { Sessions, type AppliedRequest, type CommandId, type Retention } from "./sessions.ts";
 
-/** The newest format. A raft log has format 1 until its first release entry. */
-export const FORMAT = 2;
+/** The newest format. A raft log has format 1 until its first release entry, and 2 until its format entry. */
+export const FORMAT = 3;
 /** The first byte of a binary command's entry. All other entries start with "[". */
 const BINARY = 0;
 /** The third byte of a JSON command's entry, "c". */
@@ -21,17 +22,24 @@ const CHUNK_LENGTH = 128 * 1024;
 
 /** The content of a normal entry. A stored session can have further fields, which have no effect. */
 export type ReplicaEntry<Command> =
-  | readonly [kind: "session", nodeId: NodeId, epoch: number, nonce: number, address: string]
+  | readonly [kind: "session", nodeId: NodeId, epoch: number, nonce: number, address: string, format?: number]
+  | readonly [kind: "format", format: number, timeMs: number]
   | readonly [kind: "release", count: number]
-  | readonly [
-      kind: "command",
-      nodeId: NodeId,
-      epoch: number,
-      sequence: number,
-      firstPending: number,
-      requestId: string | null,
-      command: Command,
-    ];
+  | CommandEntry<Command>;
+
+/** A command. It has a time if it was sent in format 3. */
+export type CommandEntry<Command> =
+  | readonly [...CommandHead, command: Command]
+  | readonly [...CommandHead, timeMs: number, command: Command];
+
+type CommandHead = [
+  kind: "command",
+  nodeId: NodeId,
+  epoch: number,
+  sequence: number,
+  firstPending: number,
+  requestId: string | null,
+];
 
 interface SnapshotHeader {
   readonly version: number;
@@ -42,14 +50,16 @@ interface SnapshotHeader {
     epoch: number,
     nonce: number,
     firstPending: number,
+    format?: number,
   ])[];
+  readonly timeMs?: number;
   readonly retention?: Retention;
   readonly firstNonce?: number | undefined;
 }
 
 type SnapshotRecord =
   | readonly [kind: "outcome", nodeId: NodeId, sequence: number, outcome: Outcome]
-  | readonly [kind: "request", requestId: string, outcome: Outcome];
+  | readonly [kind: "request", requestId: string, outcome: Outcome, checksum?: number];
 
 /** The replicated state apart from the application's. */
 export interface Tables {
@@ -57,9 +67,14 @@ export interface Tables {
   readonly sessions: Sessions;
 }
 
-/** Encodes the entry that opens a session. */
+/** Encodes the entry that opens a session and announces the newest format that the process supports. */
 export function encodeSession({ nodeId, address }: MemberRecord, epoch: number, nonce: number): Uint8Array {
-  return utf8(JSON.stringify(["session", nodeId, epoch, nonce, address]));
+  return utf8(JSON.stringify(["session", nodeId, epoch, nonce, address, FORMAT]));
+}
+
+/** Encodes the entry that switches to the newest format. */
+export function encodeFormat(timeMs: number): Uint8Array {
+  return utf8(`["format",${FORMAT},${timeMs}]`);
 }
 
 /** Recognizes a command's entry without parsing it. */
@@ -72,13 +87,22 @@ export function encodeRelease(count: number): Uint8Array {
   return utf8(`["release",${count}]`);
 }
 
-/** Encodes a command that is JSON text or bytes. */
+/** Encodes a command that is JSON text or bytes. It follows the first newline. `timeMs` is null before format 3. */
 export function encodeCommand(
   { nodeId, epoch, sequence, firstPending, requestId }: CommandId,
   payload: string | Uint8Array,
+  timeMs: number | null,
 ): Uint8Array {
-  const head = `["command","${nodeId}",${epoch},${sequence},${firstPending},${JSON.stringify(requestId)}`;
-  return typeof payload === "string" ? utf8(`${head},${payload}]`) : concat([utf8(`\0${head}]\n`), payload]);
+  const time = timeMs === null ? "" : `,${timeMs}`;
+  const head = `["command","${nodeId}",${epoch},${sequence},${firstPending},${JSON.stringify(requestId)}${time}`;
+  return typeof payload === "string"
+    ? utf8(`${head},\n${payload}]`)
+    : concat([utf8(`\0${head}]\n`), payload]);
+}
+
+/** Returns the checksum of the command in an entry of format 3. It is the same for a retry on any member. */
+export function commandChecksum(data: Uint8Array): number {
+  return crc32(data.subarray(data.indexOf(NEWLINE)), data[0]);
 }
 
 /** Decodes an entry. It copies a binary command, so that the state machine may keep or modify it. */
@@ -97,10 +121,14 @@ export async function* encodeSnapshot(
 ): AsyncGenerator<Uint8Array> {
   const open = [...sessions.byMember];
   const header: SnapshotHeader = {
-    ...(sessions.retention === null ? { version: 1 } : { version: FORMAT, retention: sessions.retention }),
+    version: sessions.format,
+    ...(sessions.retention === null ? {} : { retention: sessions.retention }),
+    ...(sessions.format < 3 ? {} : { timeMs: sessions.timeMs }),
     members: membership.members,
     removed: [...membership.removed],
-    sessions: open.map(([nodeId, { epoch, nonce, firstPending }]) => [nodeId, epoch, nonce, firstPending]),
+    sessions: open.map(([nodeId, { epoch, nonce, firstPending, format }]) =>
+      format === 1 ? [nodeId, epoch, nonce, firstPending] : [nodeId, epoch, nonce, firstPending, format],
+    ),
     firstNonce: sessions.firstNonce ?? undefined,
   };
   const outcomes = open.flatMap(([nodeId, session]) =>
@@ -111,12 +139,12 @@ export async function* encodeSnapshot(
       outcome,
     ]),
   );
-  const [requestIds, results] = [[...sessions.requests.keys()], [...sessions.requests.values()]];
+  const [requestIds, requests] = [[...sessions.requests.keys()], [...sessions.requests.values()]];
   const chunks = Symbol.asyncIterator in state ? new PrefetchedChunks(state) : state;
   try {
     let text = `${JSON.stringify(header)}\n`;
     for (let i = -outcomes.length; i < requestIds.length; i++) {
-      text += `${JSON.stringify(i < 0 ? outcomes.at(i) : ["request", requestIds[i], results[i]])}\n`;
+      text += `${JSON.stringify(i < 0 ? outcomes.at(i) : requestRecord(requestIds[i]!, requests[i]!))}\n`;
       if (text.length < CHUNK_LENGTH) continue;
       yield utf8(text);
       text = "";
@@ -153,10 +181,12 @@ export async function readTables(reader: ChunkReader): Promise<Tables> {
 export function decodeHeader(line: Uint8Array): Tables {
   const header = parseHeader(line);
   const sessions = new Sessions();
+  sessions.format = header.version;
+  sessions.timeMs = header.timeMs ?? 0;
   sessions.retention = header.retention ?? null;
   sessions.firstNonce = header.firstNonce ?? null;
-  for (const [nodeId, epoch, nonce, firstPending] of header.sessions) {
-    sessions.byMember.set(nodeId, { epoch, nonce, firstPending, outcomes: new Map() });
+  for (const [nodeId, epoch, nonce, firstPending, format = 1] of header.sessions) {
+    sessions.byMember.set(nodeId, { epoch, nonce, firstPending, format, outcomes: new Map() });
   }
   return { membership: new Membership(header.members, header.removed), sessions };
 }
@@ -187,12 +217,16 @@ export async function* snapshotForNewCluster(
 
 function parseHeader(line: Uint8Array): SnapshotHeader {
   const header = parseJson<SnapshotHeader>(line);
-  if (header.version === 1 || header.version === FORMAT) return header;
+  if (header.version >= 1 && header.version <= FORMAT) return header;
   throw new Error(`snapshot format ${header.version} needs a newer @kv/raft`);
+}
+
+function requestRecord(requestId: string, { outcome, checksum }: AppliedRequest): SnapshotRecord {
+  return checksum === null ? ["request", requestId, outcome] : ["request", requestId, outcome, checksum];
 }
 
 function addRecord({ sessions }: Tables, line: Uint8Array): void {
   const record = parseJson<SnapshotRecord>(line);
-  if (record[0] === "request") sessions.remember(record[1], record[2]);
+  if (record[0] === "request") sessions.remember(record[1], record[2], record[3]);
   else sessions.byMember.get(record[1])?.outcomes.set(record[2], record[3]);
 }

@@ -6,12 +6,15 @@
  */
 
 export { runReplica } from "./replica.ts";
-export { CommandError } from "./outcome.ts";
 export type { ReplicaMetrics } from "./metrics.ts";
+export { CommandError, type CommandErrorOptions } from "./outcome.ts";
 export type {
   AnyMachine,
+  ApplyContext,
   MemberRecord,
+  PersistentMachine,
   ProposeOptions,
+  Receipt,
   Replica,
   ReplicaDriver,
   ReplicaMember,

@@ -6,6 +6,17 @@ import type { Clock, RaftNode, SnapshotFiles, StableStorage, Transport, WaitOpti
 import type { NodeId } from "../types.ts";
 import type { ReplicaMetrics } from "./metrics.ts";
 
+/** Describes the command that is being applied. It is the same on every member, and in every replay. */
+export interface ApplyContext {
+  /** The raft index. It increases with gaps, and starts again in a cluster that was restored from a backup. */
+  readonly index: number;
+  /**
+   * Milliseconds since the Unix epoch: the latest time at which a member, by its own clock, sent this command or an
+   * earlier one. It never decreases. It is 0 while the cluster has a member of 1.5.
+   */
+  readonly timeMs: number;
+}
+
 /**
  * Your state machine. It starts empty: the replica rebuilds it at each start from the latest snapshot and the
  * commands after it. A command is a JSON value or a Uint8Array, and a result is a JSON value.
@@ -13,9 +24,9 @@ import type { ReplicaMetrics } from "./metrics.ts";
 export interface ReplicatedMachine<Command, Result> {
   /**
    * Executes a committed command. It must be synchronous and deterministic, without clocks or randomness.
-   * To reject a command, throw a `CommandError` before changing any state. See `strict` for other exceptions.
+   * To reject a command, throw a `CommandError` before changing any state. Other exceptions stop this member.
    */
-  apply(command: Command): Result;
+  apply(command: Command, context: ApplyContext): Result;
   /**
    * Serializes the whole state. Chunks are read while later commands are applied, so a generator must copy or
    * freeze the state before its first `await` or `yield`.
@@ -41,12 +52,42 @@ export interface StreamingMachine<Command, Result> extends Pick<ReplicatedMachin
   restore?(data: Uint8Array): unknown;
 }
 
+/** The replica's record of a transaction, from which it recovers the results for retries after a restart. */
+export interface Receipt {
+  /** The index of the transaction's last entry. */
+  readonly index: number;
+  /** Store it unchanged. */
+  readonly text: string;
+  /** Delete the other receipts, except those with an index from `keepFrom` up to, but excluding, `index`. */
+  readonly keepFrom: number;
+}
+
+/**
+ * A state machine that keeps its state on disk, so that a restart applies only the commands that it lacks.
+ *
+ * It needs no fsync for a transaction: after a power loss it may lack the latest ones, but never a part of one.
+ * After a crash in `restoreStream`, it must have the previous state, the new state, or no state and no receipts.
+ * A snapshot may include or omit the receipts.
+ */
+export interface PersistentMachine<Command, Result> extends StreamingMachine<Command, Result> {
+  /** Returns the index of the latest stored receipt, or 0 if there is none. Called at each start. */
+  appliedIndex(): number;
+  /** Returns the text of the first stored receipt whose index is at least `index`. */
+  readReceipt(index: number): string | undefined;
+  /**
+   * Calls `applyAll` once, which calls `apply` for any number of commands. It then stores their changes and the
+   * receipt atomically. It must be synchronous. If `applyAll` throws, it must store nothing and rethrow.
+   */
+  transaction(applyAll: () => Receipt): void;
+}
+
 /** Any state machine that a replica accepts: it has `restore` or `restoreStream`, and `snapshot` may be async. */
 export type AnyMachine<Command, Result> =
   | StreamingMachine<Command, Result>
+  | PersistentMachine<Command, Result>
   | {
       /** See {@link ReplicatedMachine.apply}. */
-      apply(command: Command): Result;
+      apply(command: Command, context: ApplyContext): Result;
       /** See {@link StreamingMachine.snapshot}. */
       snapshot(): ReturnType<StreamingMachine<Command, Result>["snapshot"]>;
       /** See {@link ReplicatedMachine.restore}. */
@@ -72,7 +113,8 @@ export type MemberRecord = Omit<ReplicaMember, "isLearner">;
 export interface ProposeOptions extends WaitOptions {
   /**
    * An idempotency key of 1 to 256 characters, such as a UUID. A later command with the same key, on any member,
-   * is not applied and gets the first command's result. The cluster remembers a key for at least `retryWindowMs`.
+   * is not applied and gets the first command's result. If its JSON text or bytes differ, it fails with
+   * E_REQUEST_ID_REUSED. The cluster remembers a key for at least `retryWindowMs`.
    * If that window holds 1,048,576 keys, or 64 Mi characters of keys and results, new keys fail with E_BUSY.
    */
   readonly requestId?: string;
@@ -102,8 +144,8 @@ export interface Replica<Command, Result> extends AsyncDisposable {
    * Replicates a command, and resolves with its result once this member has applied it. The command is resent
    * after leader changes and lost connections, and applied at most once. Concurrent commands may be reordered.
    *
-   * Rejects with a `CommandError` if `apply` threw, with `signal.reason`, or with a RaftError:
-   * - E_CONFIG (invalid, or over 4 MiB), E_BUSY, E_PROPOSAL_DROPPED, E_STOPPED, E_FATAL: not applied.
+   * Rejects with a `CommandError` if `apply` threw one, with `signal.reason`, or with a RaftError:
+   * - E_CONFIG (invalid, or over 4 MiB), E_BUSY, E_REQUEST_ID_REUSED, E_PROPOSAL_DROPPED, E_STOPPED, E_FATAL: not applied.
    * - E_UNKNOWN: may have been applied, as after an abort. Retry with the same `requestId`.
    */
   propose(command: Command, options?: ProposeOptions): Promise<Result>;
@@ -163,8 +205,9 @@ export interface ReplicaOptions<Command, Result, Machine = ReplicatedMachine<Com
   readonly bootstrap?: readonly MemberRecord[];
   readonly machine: Machine;
   /**
-   * If true, only a `CommandError` from `apply` rejects a command, and any other exception stops this member.
-   * Default false: every exception rejects the command, so a local failure makes this member diverge.
+   * By default, any exception from `apply` but a `CommandError` stops this member. It only rejects a command
+   * from before the upgrade of the cluster's last member of 1.5. True stops the member for
+   * those commands too. False rejects every such command, so a local failure makes this member diverge.
    */
   readonly strict?: boolean;
   /**
@@ -193,6 +236,8 @@ export interface ReplicaOptions<Command, Result, Machine = ReplicatedMachine<Com
   /** Whether the transport calls `node.reportSnapshot` for every snapshot. Default false. */
   readonly reportsSnapshots?: boolean;
   readonly clock: Clock;
+  /** Returns milliseconds since the Unix epoch, for `ApplyContext.timeMs`. Default `Date.now`. */
+  readonly wallClock?: () => number;
   /** Returns a uniform integer in [0, n). It must not repeat its sequence after a restart. */
   readonly random: (n: number) => number;
   /** The heartbeat interval. The election timeout is ten times as long. Default 100 ms. */

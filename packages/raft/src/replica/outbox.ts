@@ -27,6 +27,8 @@ export interface OutboxOptions {
   readonly nodeId: NodeId;
   readonly clock: Clock;
   readonly submit: (data: Uint8Array) => SubmitOutcome;
+  /** Returns the time for a new entry, or null if the format has none. */
+  readonly timeMs: () => number | null;
   /** The delay before the first resend. */
   readonly resendMs: number;
 }
@@ -156,7 +158,7 @@ export class Outbox<Result> {
       firstPending: this.#firstPending,
       requestId: pending.requestId,
     };
-    const data = pending.data ?? encodeCommand(id, pending.payload);
+    const data = pending.data ?? encodeCommand(id, pending.payload, this.#options.timeMs());
     if (submit(data) !== "ok") return false;
     pending.data = data;
     // Back off, because resending adds to the load of a cluster that is merely slow.

@@ -13,7 +13,8 @@ import { RaftNode, type SubmitOutcome, type WaitOptions } from "../node/index.ts
 import { startDeadline, Waiter } from "../node/waiter.ts";
 import { DEFAULT_ELECTION_TICKS } from "../options.ts";
 import { NONE, Role, type NodeId } from "../types.ts";
-import { encodeRelease, encodeSession } from "./format.ts";
+import { acceptsCommands, isUpgradeDue } from "./format-upgrade.ts";
+import { encodeFormat, encodeRelease, encodeSession } from "./format.ts";
 import type {
   AnyMachine,
   MemberRecord,
@@ -28,7 +29,7 @@ import { memberContext } from "./membership.ts";
 import { metricsOf, type ReplicaMetrics } from "./metrics.ts";
 import { Outbox } from "./outbox.ts";
 import type { Outcome } from "./outcome.ts";
-import { ReplicatedState } from "./replicated-state.ts";
+import { ReplicatedState, type StateObserver } from "./replicated-state.ts";
 import { RetryWindow } from "./retry-window.ts";
 
 const DEFAULT_HEARTBEAT_MS = 100;
@@ -67,8 +68,8 @@ export class ReplicaNode<Command, Result> implements ReplicaDriver<Command, Resu
   readonly #electionMs: number;
   readonly #nonce: number;
   readonly #ended = Promise.withResolvers<"stopped" | "removed">();
-  /** The latest request to open a session. Epoch 0 stands for the switch to format 2. */
-  #opening = { epoch: 0, dueMs: 0 };
+  /** The latest request to open a session or to switch the format. */
+  #opening = { step: "", dueMs: 0 };
   #cancelTimer: () => void = () => {};
   #isConfirmed = true;
   #isScheduled = false;
@@ -90,7 +91,7 @@ export class ReplicaNode<Command, Result> implements ReplicaDriver<Command, Resu
     onOutcome?: (index: number, outcome: Outcome) => void,
   ) {
     const { self, clock, random, machine, heartbeatMs = DEFAULT_HEARTBEAT_MS } = options;
-    const { strict = false, retryWindowMs = DEFAULT_RETRY_WINDOW_MS } = options;
+    const { strict, memory, retryWindowMs = DEFAULT_RETRY_WINDOW_MS } = options;
     if (!(retryWindowMs > 0 && Number.isFinite(retryWindowMs)))
       throw new RaftError("E_CONFIG", "retryWindowMs must be a positive number");
     this.#retryWindow = new RetryWindow(retryWindowMs);
@@ -101,16 +102,19 @@ export class ReplicaNode<Command, Result> implements ReplicaDriver<Command, Resu
     const resendMs = (this.#electionMs = heartbeatMs * DEFAULT_ELECTION_TICKS);
     this.#nonce = random(NONCE_HALF) * NONCE_HALF + random(NONCE_HALF);
     const submit = (data: Uint8Array): SubmitOutcome => this.node.submit(data);
-    this.#outbox = new Outbox({ nodeId: self.nodeId, clock, resendMs, submit });
-    this.#state = new ReplicatedState(machine, {
-      isStrict: strict,
+    const timeMs = (): number | null => (this.#state.sessions.format < 3 ? null : this.#wallTimeMs());
+    this.#outbox = new Outbox({ nodeId: self.nodeId, clock, resendMs, submit, timeMs });
+    const observer: StateObserver = {
+      strict,
       onError: (error) => this.#reportApplyError(error),
       onOutcome: (id, outcome, index) => {
         onOutcome?.(index, outcome);
         this.#outbox.applied(id, outcome);
       },
       onChange: () => this.#onChange(),
-    });
+    };
+    const owner = { nodeId: self.nodeId, snapshotIndex: () => memory.snapshot().meta.index };
+    this.#state = new ReplicatedState(machine, observer, owner);
     this.node = this.#startNode();
     this.#changes = new MemberChanges({
       node: this.node,
@@ -286,7 +290,7 @@ export class ReplicaNode<Command, Result> implements ReplicaDriver<Command, Resu
   #onChange(): void {
     const { self, clock, onMembers } = this.#options;
     const session = this.#state.sessions.byMember.get(self.nodeId);
-    if (session?.nonce === this.#nonce) this.#outbox.useSession(session);
+    if (session?.nonce === this.#nonce && acceptsCommands(this.#state)) this.#outbox.useSession(session);
     // A removed leader keeps running briefly, so that its last commit index reaches the followers.
     if (this.isRemoved(self.nodeId))
       this.#exitMs = Math.min(this.#exitMs, clock.now() + 2 * this.#heartbeatMs);
@@ -334,7 +338,7 @@ export class ReplicaNode<Command, Result> implements ReplicaDriver<Command, Resu
       return;
     }
     if (this.#outbox.isOpen) this.#outbox.sendDue();
-    else this.#maybeOpenSession();
+    this.#maybeOpenSession();
     this.#changes.advance();
     this.#maybeReportLeader(this.leader);
   }
@@ -352,15 +356,30 @@ export class ReplicaNode<Command, Result> implements ReplicaDriver<Command, Resu
   // Requests the session after the last one that this member has applied. If the raft log holds a later one, the
   // request fails, and applying that session triggers another request.
   #maybeOpenSession(): void {
-    const { self, clock } = this.#options;
+    const { self } = this.#options;
     if (!this.#isConfirmed || this.#state.membership.get(self.nodeId) === undefined) return;
-    const { byMember, retention } = this.#state.sessions;
+    const { byMember, format } = this.#state.sessions;
+    const session = byMember.get(self.nodeId);
+    const epoch = (session?.epoch ?? 0) + 1;
     // Format 1 can forget a request ID within the retry window, so a release entry first switches to format 2.
-    const epoch = retention === null ? 0 : (byMember.get(self.nodeId)?.epoch ?? 0) + 1;
-    if (epoch === this.#opening.epoch && clock.now() < this.#opening.dueMs) return;
-    const entry = epoch === 0 ? encodeRelease(0) : encodeSession(self, epoch, this.#nonce);
-    if (this.node.submit(entry) !== "ok") return;
-    this.#opening = { epoch, dueMs: clock.now() + this.#electionMs };
+    if (format === 1) this.#request("release", encodeRelease(0));
+    else if (!this.#outbox.isOpen && session?.nonce !== this.#nonce)
+      this.#request(`session ${epoch}`, encodeSession(self, epoch, this.#nonce));
+    else if (isUpgradeDue(this.#state)) this.#request("format", encodeFormat(this.#wallTimeMs()));
+  }
+
+  // Submits the entry for a step, at most once per election timeout.
+  #request(step: string, entry: Uint8Array): void {
+    const nowMs = this.#options.clock.now();
+    if (step === this.#opening.step && nowMs < this.#opening.dueMs) return;
+    if (this.node.submit(entry) === "ok") this.#opening = { step, dueMs: nowMs + this.#electionMs };
+  }
+
+  #wallTimeMs(): number {
+    const { wallClock = Date.now } = this.#options;
+    // JSON has no NaN or Infinity, and no member could decode such an entry.
+    const timeMs = Math.floor(wallClock());
+    return Number.isSafeInteger(timeMs) ? timeMs : 0;
   }
 
   async #stop(): Promise<void> {

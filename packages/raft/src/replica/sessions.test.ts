@@ -90,6 +90,6 @@ describe("snapshot format 1", () => {
   });
 
   test("is distinguished from an unknown format", () => {
-    expect(() => decodeSnapshot(utf8(STORED.replace(":1,", ":3,")))).toThrow("format 3 needs a newer");
+    expect(() => decodeSnapshot(utf8(STORED.replace(":1,", ":4,")))).toThrow("format 4 needs a newer");
   });
 });

@@ -3,9 +3,9 @@
 import { changeIn } from "../conf-entries.ts";
 import { isEntries } from "../log.ts";
 import type { MemoryStorage } from "../memory-storage.ts";
-import { EntryType, type NodeId } from "../types.ts";
+import { EntryType, NONE, type NodeId } from "../types.ts";
 import { ChunkReader, chunksOf } from "./chunk-reader.ts";
-import { decodeEntry, decodeHeader, FORMAT, isCommandEntry } from "./format.ts";
+import { decodeEntry, decodeHeader, isCommandEntry } from "./format.ts";
 import type { ReplicaMember } from "./interfaces.ts";
 import { ReplicatedState } from "./replicated-state.ts";
 
@@ -31,7 +31,8 @@ export interface StoredMembership {
 export async function readMembership(memory: MemoryStorage): Promise<StoredMembership> {
   const state = new ReplicatedState(
     { apply() {}, snapshot: () => new Uint8Array(), restore() {} },
-    { isStrict: true, onError() {}, onOutcome() {}, onChange() {} },
+    { onError() {}, onOutcome() {}, onChange() {} },
+    { nodeId: NONE, snapshotIndex: () => 0 },
   );
   const snapshot = memory.snapshot();
   const { index } = snapshot.meta;
@@ -59,6 +60,6 @@ export async function readMembership(memory: MemoryStorage): Promise<StoredMembe
     }
   }
   const { members, removed } = state.membership;
-  const { retention, firstNonce = null } = state.sessions;
-  return { members, removed, started, format: retention === null ? 1 : FORMAT, firstNonce };
+  const { format, firstNonce = null } = state.sessions;
+  return { members, removed, started, format, firstNonce };
 }

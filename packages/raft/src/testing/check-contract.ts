@@ -5,8 +5,8 @@ import { RaftError } from "../errors.ts";
 import { isPromise } from "../node/promises.ts";
 import { chunksOf } from "../replica/chunk-reader.ts";
 import type { AnyMachine } from "../replica/index.ts";
-import { isFailure, outcomeOf, type Outcome } from "../replica/outcome.ts";
-import { BYTES_HINT, collect, fingerprint } from "./machine-state.ts";
+import { isFailure, withoutMessage, type Outcome } from "../replica/outcome.ts";
+import { BYTES_HINT, collect, dispose, fingerprint, runBatch } from "./machine-state.ts";
 import type { TestClusterOptions } from "./test-cluster.ts";
 
 /** The number of snapshots to check. */
@@ -17,29 +17,31 @@ const RUNTIME_TYPE_ERROR = /^Cannot (?:read|set|destructure) propert|is not (?:a
 
 /** Applies the commands in steps. Each step runs while a snapshot is being read, and again after restoring it. */
 export async function checkContract<Command, Machine extends AnyMachine<Command, unknown>>(
-  { machine: create, state, strict = false, seed = 1 }: TestClusterOptions<Machine>,
+  { machine: create, state, strict = true, seed = 1 }: TestClusterOptions<Machine>,
   commands: readonly Command[],
 ): Promise<void> {
   const failure = (text: string, cause?: unknown): Error => new Error(`${text} (seed ${seed})`, { cause });
   const errors: unknown[] = [];
-  const policy = { isStrict: false, onError: (error: unknown) => void errors.push(error) };
-  const run = (machine: Machine, batch: readonly Command[]): Outcome[] =>
-    batch.map((command) => outcomeOf(() => machine.apply(structuredClone(command)), policy));
-  const [original, reused] = [create(), create()];
+  const onError = (error: unknown): void => void errors.push(error);
+  using machines = new DisposableStack();
+  const open = (name: string): Machine => machines.adopt(create(name), dispose);
+  const [original, reused] = [open("original"), open("reused")];
   const outcomes = new Set<Outcome>();
   let before = await fingerprint(original, state);
   let hasChanged = false;
   const stepSize = Math.ceil(commands.length / STEP_COUNT);
   for (let start = 0; start < commands.length; start += stepSize) {
     const batch = commands.slice(start, start + stepSize);
+    const run = (machine: Machine): Outcome[] => runBatch(machine, batch, { start, onError });
+    const fresh = open(`copy-${start}`);
     const taken = original.snapshot();
     const collecting = collect(isPromise(taken) ? await taken : taken);
-    const results = run(original, batch);
+    const results = run(original);
     const data = await collecting;
     const bug = errors.splice(0).find((error) => strict || isBug(error));
     if (bug !== undefined) throw failure(`apply failed: ${messageOf(bug)}`, bug);
     // `reused` skips every other step, so that a restore has outdated state to replace.
-    for (const copy of start % (2 * stepSize) === 0 ? [create(), reused] : [create()]) {
+    for (const copy of start % (2 * stepSize) === 0 ? [fresh, reused] : [fresh]) {
       await restore(copy, data.slice());
       if ((await fingerprint(copy, state)) !== before) {
         const reason =
@@ -48,9 +50,7 @@ export async function checkContract<Command, Machine extends AnyMachine<Command,
             : "snapshot and restore lose part of the state, or snapshot reads it after an await or yield";
         throw failure(reason + (state === undefined ? BYTES_HINT : ""));
       }
-      if (
-        run(copy, batch).some((one, i) => one !== results[i] && !(isFailure(one) && isFailure(results[i]!)))
-      )
+      if (run(copy).some((one, i) => withoutMessage(one) !== withoutMessage(results[i]!)))
         throw failure("results differ after a restore: snapshot and restore lose part of the state");
     }
     for (const outcome of results) outcomes.add(outcome);

@@ -72,7 +72,7 @@ test.for<[string, Partial<Ledger>, RegExp]>([
   ],
   ["a snapshot that never changes", { apply: () => 0 }, /snapshot omits the state/],
   ["an asynchronous apply", { apply: () => Promise.resolve(1) as never }, /must be synchronous/],
-  ["an apply that always rejects", { apply: () => JSON.parse("") }, /rejected every command/],
+  ["an apply that always rejects", { apply: () => new Ledger().apply("bad") }, /rejected every command/],
   [
     "an apply that sometimes crashes",
     {
@@ -80,7 +80,7 @@ test.for<[string, Partial<Ledger>, RegExp]>([
         return line === "line 7" ? this.lines[-1]!.length : this.lines.push(line);
       },
     },
-    /apply failed: Cannot read/,
+    /member \d failed: Cannot read/,
   ],
 ])("detects %s", async ([, defect, message]) => {
   await expect(check(() => Object.assign(new Ledger(), defect))).rejects.toThrow(message);

@@ -4,6 +4,7 @@ import { RaftError } from "../errors.ts";
 import { CommandError, type AnyMachine } from "../replica/index.ts";
 import { RandomStream } from "../sim/random-stream.ts";
 import { checkContract } from "./check-contract.ts";
+import { checkCrashes } from "./check-crashes.ts";
 import { TestCluster, type TestClusterOptions } from "./test-cluster.ts";
 
 const ROUND_MAX_MS = 1_500;
@@ -24,7 +25,8 @@ export interface CheckMachineOptions<Command, Machine> extends TestClusterOption
  *
  * Rejects if members disagree on a result or on the final state, which means that `apply` is not deterministic
  * or that `snapshot` and `restore` lose state. Also rejects if a snapshot includes later commands or never
- * changes, or if `apply` is asynchronous, crashes or rejects every command. The same seed reproduces the run.
+ * changes, or if `apply` is asynchronous, crashes or rejects every command. A `PersistentMachine` is also
+ * crashed at every step of its transactions and of a restore. The same seed reproduces the run.
  */
 export async function checkMachine<Command, Machine extends AnyMachine<Command, unknown>>(
   options: CheckMachineOptions<Command, Machine>,
@@ -71,6 +73,7 @@ export async function checkMachine<Command, Machine extends AnyMachine<Command, 
   if (errors.length > 0) throw errors[0];
   await cluster.converge();
   await checkContract(options, commands);
+  await checkCrashes(options, commands);
   return cluster.machine("1");
 }
 

@@ -3,10 +3,15 @@
 import { isPromise } from "../node/promises.ts";
 import { validateBytes, validateState } from "../node/validate.ts";
 import { concat } from "../replica/chunk-reader.ts";
-import type { AnyMachine } from "../replica/interfaces.ts";
+import type { AnyMachine, ApplyContext } from "../replica/interfaces.ts";
 import { isBytes, toJson } from "../replica/json.ts";
+import { outcomeOf, type Outcome } from "../replica/outcome.ts";
+import { isPersistent } from "../replica/receipts.ts";
 
 type Machine = AnyMachine<never, unknown>;
+
+/** The wall time at which a test starts. */
+export const START_TIME_MS: number = Date.UTC(2030, 0, 1);
 
 /** Explains a difference that was found without the `state` option. */
 export const BYTES_HINT = "; if equal states can have different snapshots, set the state option";
@@ -36,6 +41,43 @@ export async function fingerprint<M extends Machine>(
   return isBytes(value) ? new TextDecoder("latin1").decode(value) : toJson(value);
 }
 
+/** Options for `runBatch`. */
+export interface BatchOptions {
+  /** The number of earlier commands. */
+  readonly start: number;
+  readonly onError: (error: unknown) => void;
+  /** Called inside the transaction, after the commands. */
+  readonly beforeCommit?: () => void;
+}
+
+/** Applies commands without a replica. A persistent machine stores a receipt whose text is its index. */
+export function runBatch<Command>(
+  machine: AnyMachine<Command, unknown>,
+  commands: readonly Command[],
+  { start, onError, beforeCommit }: BatchOptions,
+): Outcome[] {
+  const policy = { isStrict: false, hasDetails: true, onError };
+  const applyAll = (): Outcome[] =>
+    commands.map((command, i) => {
+      const context = { index: start + i + 1, timeMs: START_TIME_MS + start + i };
+      return outcomeOf(() => machine.apply(structuredClone(command), context), policy);
+    });
+  if (!isPersistent(machine)) return applyAll();
+  let outcomes: Outcome[] = [];
+  machine.transaction(() => {
+    outcomes = applyAll();
+    beforeCommit?.();
+    const index = start + commands.length;
+    return { index, text: String(index), keepFrom: start };
+  });
+  return outcomes;
+}
+
+/** Releases the files and locks of a machine whose process has ended. */
+export function dispose(machine: Machine & Partial<Disposable>): void {
+  machine[Symbol.dispose]?.();
+}
+
 /** Wraps a machine so that `onWork` gets each of its asynchronous calls, which may depend on real I/O. */
 export function observed<Command, Result>(
   machine: AnyMachine<Command, Result>,
@@ -53,7 +95,19 @@ export function observed<Command, Result>(
     if (isPromise(taken)) return track(collect(taken));
     return validateState(taken) === null && Symbol.asyncIterator in taken ? drain(taken) : taken;
   };
-  const common = { apply: (command: Command) => machine.apply(command), snapshot };
+  const common = {
+    apply: (command: Command, context: ApplyContext) => machine.apply(command, context),
+    snapshot,
+  };
+  if (isPersistent(machine)) {
+    return {
+      ...common,
+      restoreStream: (chunks) => track(machine.restoreStream(chunks)),
+      appliedIndex: () => machine.appliedIndex(),
+      readReceipt: (index) => machine.readReceipt(index),
+      transaction: (applyAll) => machine.transaction(applyAll),
+    };
+  }
   return "restoreStream" in machine
     ? { ...common, restoreStream: (chunks) => track(machine.restoreStream(chunks)) }
     : { ...common, restore: (data) => track(machine.restore(data)) };

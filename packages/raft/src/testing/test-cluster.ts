@@ -4,7 +4,7 @@ import { nodeIdFromHalves } from "../codec/node-id.ts";
 import { RaftError } from "../errors.ts";
 import { systemClock } from "../node/index.ts";
 import type { AnyMachine, ProposeOptions, Replica, ReplicatedMachine } from "../replica/index.ts";
-import { isFailure, type Outcome } from "../replica/outcome.ts";
+import { withoutMessage, type Outcome } from "../replica/outcome.ts";
 import type { NetworkConditions } from "../sim/index.ts";
 import { HEALTHY, SimNetwork } from "../sim/sim-network.ts";
 import { World } from "../sim/world.ts";
@@ -21,15 +21,18 @@ const PAUSE_LIMIT_MS = 3_000;
 
 /** Options for a `TestCluster`. */
 export interface TestClusterOptions<Machine> {
-  /** Creates an empty state machine. It is called at each start of each member. */
-  readonly machine: () => Machine;
+  /**
+   * Creates a state machine at each start of each member. A `PersistentMachine` must open the data that it has stored
+   * under `name`, and any other machine must be empty. A crash calls its `Symbol.dispose` method, if it has one.
+   */
+  readonly machine: (name: string) => Machine;
   /** The number of members, which are named "1", "2" and so on. Default 3. */
   readonly size?: number;
   /** Determines all delays, election timeouts and lost writes. Default 1. */
   readonly seed?: number;
   /** The number of entries between snapshots. Default 10, so that short tests exercise `restore`. */
   readonly snapshotEntries?: number;
-  /** If true, any exception from `apply` but a `CommandError` fails the test. Default false. */
+  /** If false, an exception from `apply` that is no `CommandError` only rejects its command. Default true. */
   readonly strict?: boolean;
   /**
    * Returns a machine's logical state for comparisons, as JSON or bytes, or a promise of it. Set it if equal states
@@ -61,6 +64,8 @@ export class TestCluster<
   readonly #work: Promise<unknown>[] = [];
   #partitioned: readonly string[] = [];
   #isRunning = false;
+  /** Resolves when the calls that were last taken from `#work` have finished. */
+  #finishing = Promise.resolve();
 
   /** Starts all members. @throws {RaftError} E_CONFIG for an invalid option. */
   constructor(options: TestClusterOptions<Machine & Pick<ReplicatedMachine<Command, Result>, "apply">>) {
@@ -81,7 +86,7 @@ export class TestCluster<
       createMachine,
       snapshotEntries,
       onOutcome,
-      strict: options.strict ?? false,
+      strict: options.strict,
       onWork: (work: Promise<unknown>) => void this.#work.push(work),
       isReachable: (from: string, to: string) =>
         this.#member(to).running !== null &&
@@ -114,8 +119,11 @@ export class TestCluster<
   }
 
   /** Advances virtual time by `durationMs`, at most ten minutes. An election takes one to two seconds. */
-  run(durationMs: number): Promise<void> {
-    return this.wait(new Promise((resolve) => this.#after(durationMs, resolve)));
+  async run(durationMs: number): Promise<void> {
+    await this.wait(new Promise<void>((resolve) => this.#after(durationMs, resolve)));
+    // A crash cannot interrupt real I/O, which would then disturb the files of the member's next process.
+    await this.#finishing;
+    if (this.#work.length > 0) await this.#finishWork();
   }
 
   /** Advances virtual time until `promise` settles. */
@@ -205,7 +213,7 @@ export class TestCluster<
     await Promise.resolve(); // let the caller start concurrent calls at the same virtual time
     while (this.#waiters.size > 0) {
       await world.run(world.nowMs + STEP_MS, () => this.#waiters.size === 0 || this.#work.length > 0);
-      if (this.#work.length > 0) await this.#finishWork();
+      if (this.#work.length > 0) await (this.#finishing = this.#finishWork());
       for (const waiter of this.#waiters) {
         if (world.violation === null && world.nowMs <= waiter.deadlineMs) continue;
         this.#waiters.delete(waiter);
@@ -228,7 +236,7 @@ export class TestCluster<
   #checkOutcome(id: string, index: number, outcome: Outcome): void {
     const first = this.#outcomes.get(index);
     if (first === undefined) this.#outcomes.set(index, { id, outcome });
-    else if (first.outcome !== outcome && !(isFailure(first.outcome) && isFailure(outcome))) {
+    else if (withoutMessage(first.outcome) !== withoutMessage(outcome)) {
       this.#world.violate(
         "determinism",
         `entry ${index} returned ${first.outcome} on member ${first.id} and ${outcome} on member ${id}: ` +

@@ -13,7 +13,7 @@ import { SimDisk } from "../sim/sim-disk.ts";
 import type { Receiver, SimNetwork } from "../sim/sim-network.ts";
 import type { World } from "../sim/world.ts";
 import type { NodeId } from "../types.ts";
-import { observed } from "./machine-state.ts";
+import { dispose, observed, START_TIME_MS } from "./machine-state.ts";
 
 /** What the members of a cluster share. */
 export interface TestMemberDeps<Machine> {
@@ -21,9 +21,9 @@ export interface TestMemberDeps<Machine> {
   readonly network: SimNetwork;
   readonly seed: number;
   readonly bootstrap: readonly MemberRecord[];
-  readonly createMachine: () => Machine;
+  readonly createMachine: (name: string) => Machine;
   readonly snapshotEntries: number;
-  readonly strict: boolean;
+  readonly strict: boolean | undefined;
   readonly isReachable: (from: string, to: string) => boolean;
   /** Called with each asynchronous call of the state machine. */
   readonly onWork: (work: Promise<unknown>) => void;
@@ -67,20 +67,21 @@ export class TestMember<Command, Result, Machine extends AnyMachine<Command, Res
     const { strict, isReachable, onWork } = this.#deps;
     const { self } = this;
     const clock = new SimClock(world, this.#random, 1);
-    const machine = createMachine();
+    const machine = createMachine(self.id);
     if ("then" in machine) throw new TypeError("the machine option must not return a promise");
     const replica = new ReplicaNode<Command, Result>(
       {
         self,
         ...(this.#disk.image.isEmpty ? { bootstrap } : {}),
         machine: observed<Command, Result>(machine, onWork),
-        strict,
+        ...(strict === undefined ? {} : { strict }),
         onApplyError() {}, // the caller gets the error, and the cluster compares the members' outcomes
         isReachable: ({ id }) => Promise.resolve(isReachable(self.id, id)),
         memory: this.#disk.image.load(),
         stable: this.#disk.open(clock),
         transport: { send: (messages) => network.send(self.nodeId, clock.isAlive ? messages : []) },
         clock,
+        wallClock: () => START_TIME_MS + world.nowMs,
         random: (n) => this.#random.below(n),
         snapshotEntries,
         onSnapshotError: (error) =>
@@ -101,6 +102,7 @@ export class TestMember<Command, Result, Machine extends AnyMachine<Command, Res
     this.running = null;
     running.clock.kill();
     this.#disk.crash();
+    dispose(running.machine);
     for (const reject of running.callers) reject(unknownOutcome(`member ${this.self.id} crashed`));
   }
 

@@ -2,6 +2,7 @@
 
 import type { ReplicatedMachine } from "../../src/replica/interfaces.ts";
 import { parseJson, utf8 } from "../../src/replica/json.ts";
+import { CommandError } from "../../src/replica/outcome.ts";
 
 /** Appends each command to a list and returns its position, counted from 1. Rejects "bad". */
 export class Ledger implements ReplicatedMachine<string, number> {
@@ -9,7 +10,7 @@ export class Ledger implements ReplicatedMachine<string, number> {
   restoreCount = 0;
 
   apply(line: string): number {
-    if (line === "bad") throw new Error("bad line");
+    if (line === "bad") throw new CommandError("bad line");
     return this.lines.push(line);
   }
 
