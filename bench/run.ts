@@ -25,6 +25,7 @@ const BENCHMARKS = new Map([
   ["page", [file("scenarios/main"), ...PAGE_OPTIONS]],
   ["recipes", [FROM_SOURCE, file("experiments/recipes/recipes")]],
   ["replica", [file("experiments/replica/replica")]],
+  ["sockets", [FROM_SOURCE, file("experiments/recipes/sockets")]],
   ["render", [file("report/render")]],
   ["size", [file("scenarios/size")]],
   ["snapshot", [file("experiments/snapshot")]],

@@ -18,7 +18,7 @@ await once(server.listen(0, "127.0.0.1"), "listening");
 const url = `http://127.0.0.1:${server.address().port}`;
 
 // A heartbeat keeps the key alive, and recreates it after an outage.
-const instance = await register(client, directory.at(randomUUID()).key, JSON.stringify({ url }), { ttl: 10 });
+const instance = await register(client, directory.at(randomUUID()).key, JSON.stringify({ url }));
 for (const name of ["SIGINT", "SIGTERM"]) process.once(name, () => shutdown.abort());
 
 const print = (instances) =>

@@ -140,7 +140,9 @@ describe("recipes with a lease", () => {
     const { client } = server;
     await using lease = await client.lease({ ttl: 60 });
     await client.request("DELETE", `/kv/leases/${lease.id}`);
-    await expect(lock(client, "/lock", { lease })).rejects.toMatchObject({ code: "E_LOST" });
+    // The removal of the directory would race with the listing.
+    const options = { lease, removeEmptyDirectory: false };
+    await expect(lock(client, "/lock", options)).rejects.toMatchObject({ code: "E_LOST" });
     expect(await collect(client.keys.list("/lock"))).toEqual([]);
   });
 });

@@ -143,3 +143,88 @@ test("runs at feature level 4 unless level 0 is requested", async () => {
   expect((await upgraded.client.features()).level).toBe(4);
   expect((await compatible.client.features()).level).toBe(0);
 });
+
+test("advances by a year in as many raft entries as by a second, and expires every lease that is due", async () => {
+  await using server = await startTestServer();
+  const { client } = server;
+  const grant = async (key: string, ttl: number): Promise<void> => {
+    const lease = await client.request("POST", "/kv/leases", { json: { ttl } });
+    await client.keys.set(key, "1", { lease: String(Reflect.get(Object(lease), "id")) });
+  };
+  await grant("/hour", 3_600);
+  await grant("/day", 86_400);
+
+  await server.advance(3_000_000);
+  expect(await client.keys.find("/hour")).not.toBeNull();
+  await server.advance(602_000);
+  expect(await client.keys.getMany(["/hour", "/day"])).toMatchObject([null, { value: "1" }]);
+  const before = await client.stats.raft();
+  await server.advance(365 * 86_400_000);
+
+  expect(await client.keys.find("/day")).toBeNull();
+  expect((await client.stats.raft()).raftIndex - before.raftIndex).toBeLessThan(20);
+});
+
+test("expires more leased keys than one tick does", { timeout: 60_000 }, async () => {
+  await using server = await startTestServer();
+  const { client } = server;
+  for (let n = 0; n < 100; n++) {
+    const lease = await client.lease({ ttl: 3_600 });
+    const txn = client.txn();
+    for (let file = 0; file < 128; file++) txn.set(`/leased/${n}-${file}`, "1", { lease });
+    await txn.commit();
+  }
+
+  await server.advance(7_200_000);
+
+  expect((await client.keys.get("/leased")).node.nodes ?? []).toEqual([]);
+});
+
+test("an outage fails reads, holds writes until it ends, and interrupts no watch", async () => {
+  await using server = await startTestServer();
+  const { client } = server;
+  const { node } = await client.keys.set("/a", "1");
+  const changes = client.changes("/a", { from: node.modifiedIndex });
+  await changes.next();
+  const next = changes.next();
+
+  await server.startOutage();
+  const write = client.keys.set("/a", "2");
+  await expect(client.keys.get("/a")).rejects.toMatchObject({ isTemporary: true, rejection: "unavailable" });
+  server.endOutage();
+
+  await write;
+  expect((await next).value).toMatchObject({ events: [{ node: { value: "2" } }] });
+});
+
+test("a write whose response is lost is repeated, and applied once", async () => {
+  await using server = await startTestServer();
+  const methods: string[] = [];
+  await using client = new Client({
+    endpoints: [server.url],
+    onRequest: ({ method }) => void methods.push(method),
+  });
+
+  server.loseNextResponse();
+  await server.client.keys.getMany(["/jobs"]);
+  await client.keys.createInOrder("/jobs", "1");
+
+  expect(methods).toEqual(["POST", "POST"]);
+  expect((await server.client.keys.get("/jobs")).node.nodes).toHaveLength(1);
+});
+
+test.each([0, 4] as const)(
+  "without a repeat, a lost response is an unknown outcome at level %d",
+  async (featureLevel) => {
+    await using server = await startTestServer({ featureLevel });
+    await using client = new Client({ endpoints: [server.url], rounds: 1 });
+
+    server.loseNextResponse();
+
+    await expect(client.keys.set("/a", "1")).rejects.toMatchObject({
+      code: "E_CONNECTION",
+      outcomeUnknown: true,
+    });
+    expect((await client.keys.get("/a")).node.value).toBe("1");
+  },
+);

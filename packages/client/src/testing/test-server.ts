@@ -1,23 +1,15 @@
 // An in-process test server. It is the real server with an in-memory raft log, so it behaves like a
 // single-member cluster. Only this entry point imports @kv/server.
 
-import {
-  clientHandler,
-  createMemoryServer,
-  kvEngine,
-  newRequest,
-  type EtcdServer,
-  type Listener,
-  type Logger,
-} from "@kv/server";
+import { clientHandler, createMemoryServer, newRequest, type EtcdServer, type Logger } from "@kv/server";
 import { Client } from "../client.ts";
 import { ClientError } from "../errors.ts";
+import { WRITE_ID_HEADER } from "../transport/transport.ts";
+import { FaultyListener } from "./faulty-listener.ts";
 import { RunningClock } from "./running-clock.ts";
 
 /** The interval at which the server proposes SYNC entries, which expire keys. */
 const SYNC_INTERVAL_MS = 500;
-/** One SYNC entry advances leases by at most this long, so a longer jump takes several steps. */
-const LEASE_TICK_MAX_MS = 1_000;
 
 // Discards the server's log output to keep test output readable.
 const SILENT: Logger = {
@@ -45,6 +37,18 @@ export interface TestServer extends AsyncDisposable {
    * @throws {ClientError} E_CONFIG unless `ms` is a non-negative integer, or E_CLOSED after `close`
    */
   advance(ms: number): Promise<void>;
+  /**
+   * Closes all connections, and rejects every request as `unavailable` until {@link endOutage}. The server keeps its
+   * data, and its clock keeps running.
+   */
+  startOutage(): Promise<void>;
+  /** Serves requests again. */
+  endOutage(): void;
+  /**
+   * Applies the next write of a `Client`, and then closes its connection before the response is complete. The client
+   * repeats the write, unless it has `rounds: 1`. At feature level 0 it cannot, and a heartbeat also counts as a write.
+   */
+  loseNextResponse(): void;
   /** Closes the client, all connections and the server. Idempotent. */
   close(): Promise<void>;
 }
@@ -64,21 +68,17 @@ export async function startTestServer(
   const clock = new RunningClock();
   const started = Promise.withResolvers<ReturnType<typeof clientHandler>>();
   // Listen first, because the member needs its URL in order to publish it.
-  const listener = await kvEngine(async (request) => (await started.promise)(request), {
-    host: "127.0.0.1",
-    port: 0,
-    tls: null,
-    logger: SILENT,
-  });
+  const listener = new FaultyListener(async (request) => (await started.promise)(request), SILENT);
+  const url = await listener.url();
   const config = {
     name: "test",
-    advertiseClientUrls: [listener.url],
+    advertiseClientUrls: [url],
     featureLevel: options.featureLevel ?? 4,
   };
   const server = createMemoryServer(config, { logger: SILENT, clock });
   started.resolve(clientHandler(server, { logger: SILENT, now: () => clock.unixNanos() }));
   while (!isSettled(server)) await nextWrite(server);
-  return new MemoryTestServer({ server, listener, clock });
+  return new MemoryTestServer({ server, listener, url, clock });
 }
 
 /**
@@ -98,15 +98,15 @@ class MemoryTestServer implements TestServer {
   readonly client: Client;
   readonly url: string;
   readonly #server: EtcdServer;
-  readonly #listener: Listener;
+  readonly #listener: FaultyListener;
   readonly #clock: RunningClock;
   #closing: Promise<void> | null = null;
 
-  constructor(parts: { server: EtcdServer; listener: Listener; clock: RunningClock }) {
+  constructor(parts: { server: EtcdServer; listener: FaultyListener; url: string; clock: RunningClock }) {
     this.#server = parts.server;
     this.#listener = parts.listener;
     this.#clock = parts.clock;
-    this.url = parts.listener.url;
+    this.url = parts.url;
     this.client = new Client({ endpoints: [this.url] });
   }
 
@@ -114,17 +114,28 @@ class MemoryTestServer implements TestServer {
     if (!Number.isSafeInteger(ms) || ms < 0) {
       throw new ClientError("E_CONFIG", `milliseconds must be a whole number, 0 or more, got ${ms}`);
     }
-    if (this.#closing !== null) throw new ClientError("E_CLOSED", "the test server is closed");
-    let leftMs = ms;
-    await nextWrite(this.#server);
-    do {
-      // Drain pending proposals first, because the jump would time them out.
-      while (this.#server.metrics().proposalsPending > 0) await nextWrite(this.#server);
-      const stepMs = this.#server.metrics().leaseCount === 0 ? leftMs : Math.min(leftMs, LEASE_TICK_MAX_MS);
-      this.#clock.advance(stepMs, SYNC_INTERVAL_MS);
-      await nextWrite(this.#server);
-      leftMs -= stepMs;
-    } while (leftMs > 0);
+    this.#checkOpen();
+    await this.#step(ms);
+    // One SYNC entry expires a limited number of leases.
+    while (this.#server.hasLeaseBacklog) await this.#step(1);
+  }
+
+  async startOutage(): Promise<void> {
+    this.#checkOpen();
+    this.#listener.isDown = true;
+    await this.#listener.disconnect();
+  }
+
+  endOutage(): void {
+    this.#listener.isDown = false;
+  }
+
+  loseNextResponse(): void {
+    // Where writes have IDs, the header distinguishes them from heartbeats and from transactions that only read.
+    const hasWriteIds = this.#server.writePosition !== null;
+    this.#listener.losesResponseOf = (request) =>
+      !["GET", "HEAD"].includes(request.method) &&
+      (!hasWriteIds || request.header(WRITE_ID_HEADER) !== undefined);
   }
 
   close(): Promise<void> {
@@ -134,6 +145,19 @@ class MemoryTestServer implements TestServer {
 
   [Symbol.asyncDispose](): Promise<void> {
     return this.close();
+  }
+
+  #checkOpen(): void {
+    if (this.#closing !== null) throw new ClientError("E_CLOSED", "the test server is closed");
+  }
+
+  async #step(ms: number): Promise<void> {
+    // Drain pending proposals first, because the jump would time them out.
+    do await nextWrite(this.#server);
+    while (this.#server.metrics().proposalsPending > 0);
+    this.#clock.advance(ms, SYNC_INTERVAL_MS);
+    this.#server.syncAfterClockJump(ms);
+    await nextWrite(this.#server);
   }
 
   async #end(): Promise<void> {

@@ -4,6 +4,7 @@
 import type { Logger } from "@kv/http";
 import { Role, type NodeId } from "@kv/raft";
 import { fetchVersion, type FetchOptions } from "@kv/rafthttp/internal";
+import { LEASE_LIMITS } from "@kv/store/internal";
 import type { Clock } from "../runtime/clock.ts";
 import { PERIOD_MS, PeriodicTimer } from "../scheduling/periodic-timer.ts";
 import {
@@ -140,6 +141,15 @@ export class BackgroundTasks {
   becameLeader(): void {
     this.#leaseTicker.observeTerm();
     void this.#monitor.check();
+  }
+
+  /** See `EtcdServer.syncAfterClockJump`. */
+  syncAfterClockJump(jumpMs: number): void {
+    const { stack } = this.#deps;
+    // The next tick covers the rest.
+    if (stack.cluster.featureLevel > 0)
+      stack.store.leases.skipClock(Math.max(0, jumpMs - LEASE_LIMITS.tickMs));
+    this.#sync();
   }
 
   /** See `VersionMonitor.raiseFeatureLevel`. */

@@ -315,6 +315,16 @@ export class EtcdServer implements MemberServer, AsyncDisposable {
     return this.#stack.proposals.adjustForClockSkew(this.#context.clock.unixNanos());
   }
 
+  /** @internal Whether leases are due that the latest tick has not expired. */
+  get hasLeaseBacklog(): boolean {
+    return this.#stack.store.leases.hasBacklog;
+  }
+
+  /** @internal Counts a jump of the clock against the leases, unlike a pause, and proposes SYNC. For the test server. */
+  syncAfterClockJump(jumpMs: number): void {
+    this.#tasks.syncAfterClockJump(jumpMs);
+  }
+
   do(request: Request, context?: RequestContext): Result | Promise<Result> {
     return this.#dispatcher.do(request, context);
   }

@@ -224,6 +224,11 @@ export class Leases {
     return leaseCount;
   }
 
+  /** @internal Moves the lease clock outside the raft log, so only a single-member test server may call it. */
+  skipClock(ms: number): void {
+    this.#tree().leases.clockMs += ms;
+  }
+
   /**
    * Removes all leases and resets the clock. Each leased file instead expires one lease TTL after `now`. This
    * takes no index and records no event, so use it only offline, to restore a backup.

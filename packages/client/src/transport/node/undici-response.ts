@@ -13,6 +13,8 @@ export interface ResponseEvents {
   readonly onHead: (response: TransportResponse) => void;
   /** Called instead of `onHead`. `isConnected` is true if the request reached a connection. */
   readonly onFailure: (cause: unknown, isConnected: boolean) => void;
+  /** Called once, when the request has completed, failed or been cancelled. */
+  readonly onEnd?: (() => void) | undefined;
 }
 
 interface Controller {
@@ -97,12 +99,14 @@ export class ResponseHandler implements AsyncIterableIterator<Uint8Array> {
   }
 
   onComplete(): void {
+    if (this.#error === null) this.#events.onEnd?.();
     this.#isComplete = true;
     this.#wake?.();
   }
 
   onError(error: Error): void {
     if (this.#error !== null) return;
+    if (!this.#isComplete) this.#events.onEnd?.();
     this.#error = error;
     if (this.#resume === null) this.#events.onFailure(error, this.#abortRequest !== null);
     else this.#wake?.();

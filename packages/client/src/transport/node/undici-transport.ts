@@ -13,12 +13,16 @@ import { connectionError } from "../transport.ts";
 import type { Cancellation, OutgoingRequest, Sender, SenderOptions } from "../sender.ts";
 import type { Dispatcher, TlsOptions, TransportResponse } from "../transport.ts";
 import { ResponseHandler } from "./undici-response.ts";
+import { SharedStreams } from "./shared-streams.ts";
 
 /**
  * How long connections may keep breaking, as in a server restart, before an error mentions the client
  * certificate.
  */
 const RESET_GRACE_MS = 2_000;
+
+/** How many watch streams get a connection of their own. */
+const DEDICATED_STREAMS = 16;
 
 /**
  * Sends requests through an undici dispatcher. undici's timeouts are disabled because the client has its own.
@@ -36,11 +40,15 @@ export class UndiciTransport implements Sender {
   /** When connections started breaking without a response, or null if none has since the last response. */
   #brokenSince: number | null = null;
   #hasResponse = false;
+  readonly #sharedStreams: SharedStreams;
+  /** The watch streams in flight over HTTP/1.1. */
+  #dedicatedCount = 0;
 
   /** If `dispatcher` is given, it is used unchanged and the caller must close it. */
   constructor(options: SenderOptions) {
     this.#isOwn = options.dispatcher === null;
     this.#tls = this.#isOwn ? tlsConnectOptions(options.tls) : {};
+    this.#sharedStreams = new SharedStreams({ ...this.#tls, checkServerIdentity, lookup: systemLookup });
     this.#dispatcher =
       options.dispatcher ??
       new Agent({
@@ -61,6 +69,24 @@ export class UndiciTransport implements Sender {
   }
 
   send(request: OutgoingRequest, cancellation: Cancellation): Promise<TransportResponse> {
+    const isStream = this.#isOwn && request.path.startsWith("/kv/watch?");
+    return isStream ? this.#openStream(request, cancellation) : this.#dispatch(request, cancellation);
+  }
+
+  async #openStream(request: OutgoingRequest, cancellation: Cancellation): Promise<TransportResponse> {
+    if (this.#dedicatedCount >= DEDICATED_STREAMS) {
+      const response = await this.#sharedStreams.send(request, cancellation);
+      if (response !== null) return response;
+    }
+    this.#dedicatedCount++;
+    return this.#dispatch(request, cancellation, () => this.#dedicatedCount--);
+  }
+
+  #dispatch(
+    request: OutgoingRequest,
+    cancellation: Cancellation,
+    onEnd?: () => void,
+  ): Promise<TransportResponse> {
     const { endpoint: origin, path, method, headers, body, onSending } = request;
     return new Promise((resolve, reject) => {
       const onHead = (response: TransportResponse): void => {
@@ -74,7 +100,7 @@ export class UndiciTransport implements Sender {
           (cancellation.isCancelled || !isConnected ? null : this.#certificateError(origin, cause)) ?? cause,
         );
       };
-      const handler = new ResponseHandler({ onSending, onHead, onFailure }, cancellation);
+      const handler = new ResponseHandler({ onSending, onHead, onFailure, onEnd }, cancellation);
       if (!cancellation.isCancelled)
         this.#dispatcher.dispatch({ origin, path, method, headers, body }, handler);
     });
@@ -117,6 +143,7 @@ export class UndiciTransport implements Sender {
   async close(): Promise<void> {
     // Use destroy(), because close() would wait for pending watches.
     if (!this.#isOwn) return;
+    this.#sharedStreams.close();
     await this.#dispatcher.destroy();
     for (const socket of this.#opening) socket.destroy();
   }
