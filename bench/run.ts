@@ -23,6 +23,7 @@ const BENCHMARKS = new Map([
   ["large", [file("experiments/large-values")]],
   ["operations", [file("scenarios/operation-table")]],
   ["page", [file("scenarios/main"), ...PAGE_OPTIONS]],
+  ["queue", [FROM_SOURCE, file("experiments/recipes/queue-cost")]],
   ["recipes", [FROM_SOURCE, file("experiments/recipes/recipes")]],
   ["replica", [file("experiments/replica/replica")]],
   ["sockets", [FROM_SOURCE, file("experiments/recipes/sockets")]],

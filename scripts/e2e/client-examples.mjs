@@ -47,10 +47,13 @@ const SCENARIOS = {
   async "work-queue.mjs"(start, kvctl) {
     const worker = start();
     await start("nobody", "ann@example.org").exits();
-    await Promise.all([worker.prints(/failed: .*nobody/, "stderr"), worker.prints(/sent mail to ann/)]);
+    await Promise.all([
+      worker.prints(/attempt 2 failed: .*nobody/, "stderr"),
+      worker.prints(/sent mail to ann/),
+    ]);
     await worker.stop();
     if (kvctl("ls", "/mails/items") !== "") throw new Error("a job is left in the queue");
-    if (kvctl("ls", "/dead-mails/items") === "") throw new Error("the failed job is lost");
+    if (kvctl("ls", "/mails/undelivered") === "") throw new Error("the failed job is lost");
   },
 };
 

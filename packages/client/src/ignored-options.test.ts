@@ -148,7 +148,7 @@ test("warns once per call about a lease that has no effect", async () => {
   const shared = { lease: await client.lease({ ttl: 600 }), signal: undefined, format: "json" as const };
 
   for (const count of [1, 2]) {
-    const queue = new Queue(client, "/q", { ...shared, ttl: 600 });
+    const queue = new Queue(client, "/q", { ...shared, format: undefined, ttl: 600 });
     await queue.put("item");
     await (await queue.take(shared)).done();
     expect(await new Counter(client, "/c").add(1)).toBe(count);

@@ -230,6 +230,11 @@ export class Store {
     return this.rules.tree.at(path);
   }
 
+  /** Returns the children of the directory at a clean path, or null. Not counted as a read. @internal */
+  peekChildren(path: string): StoreNode["children"] {
+    return this.rules.tree.at(path)?.children ?? null;
+  }
+
   /** Returns up to `limit` nodes that expire at or before `cutoff`, unordered, without removing them. */
   overdue(cutoff: UnixNanos, limit: number): readonly OverdueNode[] {
     return this.rules.tree.expiring

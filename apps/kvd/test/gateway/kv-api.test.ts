@@ -86,7 +86,7 @@ describe.skipIf(!hasEtcd)("the /kv/ API of a gateway", () => {
       expect([response.status, await response.json()]).toMatchObject([501, { errorCode: 605 }]);
     expect(await getJson(`${url}/kv/features`)).toEqual({
       level: 0,
-      features: ["watch", "list", "txn", "raw", "targets", "history", "hidden", "txn-write"],
+      features: ["watch", "list", "txn", "raw", "targets", "history", "hidden", "unclaimed", "txn-write"],
     });
   });
 

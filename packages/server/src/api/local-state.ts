@@ -13,7 +13,10 @@ export type Outage = "stopping" | "no-leader" | "unavailable";
 /** Read access to a server's local store. */
 export interface LocalState {
   /** The store. Its paths include the namespace. */
-  readonly store: Pick<Store, "index" | "changes" | "read" | "watch" | "peekNode" | "sessions">;
+  readonly store: Pick<
+    Store,
+    "index" | "changes" | "read" | "watch" | "peekNode" | "peekChildren" | "sessions"
+  >;
   /** The server's timers. */
   readonly clock: Pick<Clock, "after" | "defer">;
   /** Returns the reason why watching clients should fail over, or null if there is none. */

@@ -6,7 +6,7 @@ import type { NodeExtern } from "@kv/store";
 
 /** The value of a key of a lock or an election: `UUID/LABEL`. */
 const LOCK_VALUE = /^[\da-f]{8}(?:-[\da-f]{4}){3}-[\da-f]{12}\//;
-const APPENDED_ITEM = /\/items\/\d{20}$/;
+const APPENDED_ITEM = /\/items\/(?:\d{20}|delayed-\d{15}-[\da-f-]{36})$/;
 const IN_ORDER_NAME = /\/\d{20}$/;
 const NUMERIC_NAME = /\/(\d+)$/;
 
@@ -23,7 +23,7 @@ export function isLockKey(
   return (expires && IN_ORDER_NAME.test(key) && LOCK_VALUE.test(node.value ?? "")) || isV3Contender(node);
 }
 
-/** Reports whether a key is named like the items that a queue appends. */
+/** Reports whether a key is named like the items that a queue appends or delays. */
 export function isQueueItem(key: string): boolean {
   return APPENDED_ITEM.test(key);
 }

@@ -86,8 +86,10 @@ export async function pageText(
   }
 }
 
-const firstLine = (index: number): string => `{"index":${index}}\n`;
-const lastLine = (more: boolean): string => `{"end":true,"more":${more}}\n`;
+/** Returns the line that starts a listing. */
+export const firstLine = (index: number): string => `{"index":${index}}\n`;
+/** Returns the line that ends a listing. */
+export const lastLine = (more: boolean): string => `{"end":true,"more":${more}}\n`;
 
 function isOmitted(node: WalkedNode, { path, hidden }: ListOptions): boolean {
   return hidden && isMark(node) && node.key !== path;

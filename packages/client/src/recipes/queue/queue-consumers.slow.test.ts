@@ -43,7 +43,7 @@ test.for([
 
     expect(items.map(({ value }) => Number(value)).toSorted((a, b) => a - b)).toEqual([...items.keys()]);
     expect(paths.length).toBeLessThanOrEqual(30 * limit);
-    expect(await files()).toHaveLength(45 + 30);
+    expect(await files()).toHaveLength(45 + 2 * 30); // Each delivery has a claim and a counter.
   },
 );
 
@@ -133,7 +133,7 @@ describe("QueueItem.commit", () => {
     const txn = client.txn().check({ key: "/ready", exists: true }).set("/out", "1");
 
     expect(await item.commit(txn)).toMatchObject({ ok: false, failedCheck: 0 });
-    expect(await files()).toHaveLength(2);
+    expect(await files()).toHaveLength(3);
     await client.keys.set("/ready", "");
     expect(await item.commit(txn)).toMatchObject({ ok: true, writes: [{ key: "/out" }] });
     expect(await files()).toEqual([]);

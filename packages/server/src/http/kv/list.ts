@@ -14,6 +14,7 @@ import { cacheKey, ListingCache } from "../../streams/listing-cache.ts";
 import { copyText, listingParts, pageText, readPage, type ListOptions } from "../../streams/listing-lines.ts";
 import { checkReadable, type LocalState } from "../../api/local-state.ts";
 import { closeRead } from "../../streams/node-walk.ts";
+import { queueHeadText } from "../../streams/queue-head.ts";
 import type { LocalReads } from "../../streams/read-body.ts";
 import { findChange } from "../../streams/unchanged.ts";
 import { streamHeaders, type RouteCall } from "../routing/route-call.ts";
@@ -38,6 +39,7 @@ const listQuery = z.strictObject({
   recursive: recursiveFlag,
   hidden: hiddenFlag,
   self: flag.describe("Start with the directory itself."),
+  unclaimed: flag.describe("List the head of the queue in this directory."),
   stale: staleFlag,
   values: enabledFlag.describe("Include the values. Default: true."),
   limit: integer
@@ -94,6 +96,15 @@ async function list(
   const { identity } = await call.prepareRead(mayBeStale, (caller) =>
     caller.require({ key, isWrite: false, recursive }),
   );
+  if (query.unclaimed) {
+    if (!recursive || values || query.hidden || self || after !== null || since !== undefined)
+      throw invalidField(
+        "unclaimed: expected recursive=true, values=false, and otherwise only limit or stale",
+      );
+    checkReadable(local);
+    const { index, text } = await queueHeadText(store, path, limit);
+    return { status: 200, headers: call.headers(JSON_LINES, index), body: text };
+  }
   const hidden = query.hidden && mayReadContents(identity, key);
   const options = { path, recursive, hidden, self, after, limit, values };
   checkReadable(local);

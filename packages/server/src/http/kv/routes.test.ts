@@ -13,7 +13,7 @@ async function sendToGateway(line: string): Promise<unknown> {
 test("a gateway reports level 0 and only the features that it serves", async () => {
   expect(await sendToGateway("GET /kv/features")).toEqual({
     level: 0,
-    features: ["watch", "list", "txn", "raw", "targets", "history", "hidden", "txn-write"],
+    features: ["watch", "list", "txn", "raw", "targets", "history", "hidden", "unclaimed", "txn-write"],
   });
 });
 

@@ -47,7 +47,7 @@ export function routeTable(
     ...provide(tokenKeyRoutes(), member),
   ];
   const features = [...new Set(routes.flatMap(({ feature, handle }) => (handle && feature) ?? []))];
-  features.push("hidden");
+  features.push("hidden", "unclaimed");
   // A gateway commits transactions although it reports level 0.
   if (member === null) features.push("txn-write");
   let description: string | null = null;
