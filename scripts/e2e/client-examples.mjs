@@ -37,7 +37,7 @@ const SCENARIOS = {
     const report = await fetch(`${endpoint}/v2/keys/report?wait=true&waitIndex=1`, { signal });
     if (!(await report.text()).includes("written by a")) throw new Error("the leader wrote no report");
     kvctl("rm", "--recursive", "/election");
-    await a.prints(/a is no longer the leader\na is campaigning\na is the leader/);
+    await a.prints(/a is no longer the leader\na is the leader/);
     const b = start("b");
     await b.prints(/b is campaigning/);
     await a.stop();
