@@ -57,7 +57,7 @@ const TABLE = {
     npm: ["undici", "zod"],
     // The default transport reads the client certificate's expiry date, because a Node.js server does not
     // report an expired certificate to the client.
-    node: ["crypto", "dns", "dns/promises", "events", "net", "tls", "fs"],
+    node: ["crypto", "dns", "dns/promises", "events", "http2", "net", "tls", "fs"],
     // The test server is the real server, since a mock could drift from it. It has its own entry point and is
     // an optional peer dependency, so only users of `@kv/client/testing` install and load it.
     folders: { "src/testing/": ["@kv/server"] },
