@@ -7,6 +7,7 @@ import { pathToFileURL } from "node:url";
 import { parseArgs } from "node:util";
 import * as current from "../../../packages/client/src/index.ts";
 import { startTestServer } from "../../../packages/client/src/testing/index.ts";
+import { updateWorkloads } from "./update-workloads.ts";
 import { compareLatency, CONTENDED } from "./recipe-latency.ts";
 import { recipeWorkloads, type Library, type Workload } from "./recipe-workloads.ts";
 
@@ -46,7 +47,7 @@ async function measure({ prepare, usualSize }: Workload, scale: number): Promise
 }
 
 async function printCosts(): Promise<void> {
-  const workloads = selected(recipeWorkloads(released));
+  const workloads = selected([...recipeWorkloads(released), ...updateWorkloads]);
   header(["Operation", "Usual size", ...scales.map((scale) => `Requests and CPU at ${scale}x`)]);
   for (const workload of workloads) {
     const cells = [workload.name, `${workload.usualSize} ${workload.unit}`];

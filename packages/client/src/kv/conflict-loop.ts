@@ -10,9 +10,10 @@ export const CONFLICT: unique symbol = Symbol("conflict");
  * The backoff windows after consecutive conflicts, in multiples of the lost attempt's duration. The last one repeats.
  *
  * n contenders need a window of about n attempts, and each smaller window costs most of them another attempt. The first
- * is small, because most conflicts are between two clients. Measured with `pnpm bench recipes`.
+ * three are small, because a few conflicts in a row are common even under light load. Measured with `pnpm bench recipes`,
+ * with and without `--latency`.
  */
-const WINDOWS = [0.5, 8, 128];
+const WINDOWS = [0.1, 0.5, 1, 64, 128];
 const WINDOW_MAX_MS = 10_000;
 
 /**

@@ -1,5 +1,6 @@
 import { expect, expectTypeOf, test, vi } from "vitest";
 import { z } from "zod";
+import { collect } from "../../test/support/scripted-server.ts";
 import { Cache, Client, TypedDirectory, TypedKey, lock } from "../index.ts";
 import type { Transaction, Txn } from "../index.ts";
 import { startTestServer } from "../testing/index.ts";
@@ -120,12 +121,15 @@ test("does not remove the expiry of a key that it has read, unless the write say
   expect((await client.keys.get("/a")).node).toMatchObject({ value: "11", ttl: null });
 });
 
+function readOwnWrite(txn: Transaction): Promise<unknown> {
+  txn.delete("/d", { recursive: true });
+  return txn.find("/d/a");
+}
+
 test("rejects what it cannot check or would not send", async () => {
   await using server = await startTestServer();
   const { client } = server;
   await client.keys.set("/d/a", "1");
-  const readOwnWrite = (txn: Transaction): Promise<unknown> =>
-    txn.delete("/d", { recursive: true }) && txn.find("/d/a");
 
   await expect(client.transact((txn) => txn.find("/d"))).rejects.toThrow("is a directory");
   await expect(client.transact(readOwnWrite)).rejects.toThrow("after writing it");
@@ -158,7 +162,7 @@ test("a check accepts the result of every read, and fails after a change", async
   const txns = [
     client.txn().check(await keys.get("/d/a")),
     client.txn().check("/d/a", await keys.find("/d/a")),
-    client.txn().check((await Array.fromAsync(keys.list("/d")))[0]!),
+    client.txn().check((await collect(keys.list("/d")))[0]!),
     client.txn().check(await typed.get()),
     client.txn().check(typed, await typed.find()),
     client.txn().check("/d/a", file),

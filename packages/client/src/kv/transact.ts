@@ -66,9 +66,8 @@ class Attempt {
   }
 
   async run<T>(run: (txn: Transaction) => T | Promise<T>): Promise<T | typeof CONFLICT> {
-    const find = this.#find.bind(this) as Transaction["find"];
     const txn = Object.assign(this.#txn, {
-      find,
+      find: this.#find.bind(this),
       get: () => misuse("inside transact, read with txn.find"),
       commit: () => misuse("transact commits when its function returns"),
     });
@@ -81,6 +80,8 @@ class Attempt {
     return (await this.#commit()) ? outcome.value : CONFLICT;
   }
 
+  #find<Input, Output>(key: TypedKey<Input, Output>): Promise<TypedNode<Output> | null>;
+  #find(key: string): Promise<Node | null>;
   async #find(target: string | TypedKey<unknown>): Promise<Node | TypedNode<unknown> | null> {
     const key = cleanKey(this.#txn.keyOf(target));
     if (this.#txn.writesTo(key)) misuse(`transact cannot read ${key} after writing it`);

@@ -3,6 +3,7 @@ import { describe, expect, test, vi } from "vitest";
 import { Client } from "../client.ts";
 import { ScriptedServer, json, silence } from "../../test/support/scripted-server.ts";
 import { NO_FAULTS, FaultyNetwork, simulate } from "../../test/support/simulation.ts";
+import { startTestServer } from "../testing/index.ts";
 import { Cache } from "./cache.ts";
 
 interface ScriptNode {
@@ -81,6 +82,19 @@ test("does not scan other keys when a file is deleted", async () => {
 
   expect(keysSpy).not.toHaveBeenCalled();
   expect([cache.get("/c/a"), cache.get("/c/b")]).toEqual([null, "1"]);
+});
+
+test("removes a subdirectory without scanning other keys", async () => {
+  await using server = await startTestServer();
+  const { client } = server;
+  await client.txn().set("/c/a/b/c", "").set("/c/a/d", "").set("/c/ab", "").commit();
+  await using cache = await Cache.open(client, "/c");
+  using keysSpy = vi.spyOn(cache.files, "keys");
+
+  await cache.atLeast((await client.keys.delete("/c/a", { recursive: true })).etcdIndex);
+
+  expect(keysSpy).not.toHaveBeenCalled();
+  expect(Array.from(cache.files, ([key]) => key)).toEqual(["/c/ab"]);
 });
 
 test("atLeast rejects when its signal aborts or the cache closes", async () => {

@@ -43,6 +43,8 @@ async function startWithoutListings(...steps: readonly Step[]): Promise<Scripted
   return server;
 }
 
+const written = (value: number): object[] => ["/d/a", "/d/b"].map((key) => ({ type: "value", key, value }));
+
 test("views show only the net effect of a transaction that replaces a directory", async () => {
   await using server = await startTestServer();
   const { client } = server;
@@ -50,8 +52,10 @@ test("views show only the net effect of a transaction that replaces a directory"
   const maps: ReadonlyMap<string, number>[] = [];
   const values: number[] = [];
   const changes: CacheChange[] = [];
+  const deltas: unknown[] = [];
   await using directory = await new TypedDirectory(client, "/d", z.number()).live({
     onChange: (map) => maps.push(map),
+    onDelta: (delta) => deltas.push(new Set(delta)),
   });
   await using key = await new TypedKey(client, "/d/a", z.number().default(0)).live({
     onChange: (value) => values.push(value),
@@ -68,6 +72,7 @@ test("views show only the net effect of a transaction that replaces a directory"
   await until(() => expect([key.value, ...held.values()]).toEqual([3, 3, 3]));
   expect(maps.map((map) => [...map.values()].join())).toEqual(["2,2", "3,3"]);
   expect(values).toEqual([2, 3]);
+  expect(deltas).toEqual([new Set([{ type: "deleted", key: "/d/old" }, ...written(2)]), new Set(written(3))]);
   expect(changes.filter(({ file }) => file === null)).toEqual([{ key: "/d/old", file: null }]);
 });
 

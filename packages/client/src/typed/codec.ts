@@ -3,6 +3,8 @@
 import { ClientError } from "../errors.ts";
 import { warnOfUnusedOptions } from "../ignored-options.ts";
 import { isError } from "../runtime/is-error.ts";
+import type { Node } from "../wire/schemas.ts";
+import { DirectoryInput, pathOf } from "./directory-input.ts";
 
 /** A validator that implements Standard Schema version 1, such as a zod, valibot or ArkType schema. */
 export interface StandardSchema<Input = unknown, Output = Input> {
@@ -33,7 +35,9 @@ export interface TypedOptions {
 }
 
 /** A validated value, or the E_INVALID_VALUE error that explains why there is none. */
-export type Decoded<T> = { readonly value: T } | { readonly error: ClientError };
+export type Decoded<T> =
+  | { readonly value: T }
+  | { readonly error: ClientError; readonly issues?: readonly SchemaIssue[] };
 
 /** An error message lists this many issues. Its `cause` has all of them. */
 const ISSUES_SHOWN = 3;
@@ -90,6 +94,26 @@ export class Codec<Input, Output> {
     return this.#validate(key, parsed);
   }
 
+  /** Validates a file, or a directory with all of its descendants as one object. Never rejects. */
+  async decodeTree(key: string, node: Node): Promise<Decoded<Output>> {
+    if (!node.dir || !this.#isJson) return this.decode(key, node.dir ? null : (node.value ?? ""));
+    const input = new DirectoryInput(node);
+    const earlier: SchemaIssue[] = [];
+    for (;;) {
+      const decoded = await this.#validate(key, input.build());
+      if ("value" in decoded || decoded.issues === undefined) return decoded;
+      const { length } = earlier;
+      for (const issue of decoded.issues) if (input.fallBack(issue)) earlier.push(issue);
+      if (earlier.length > length) continue;
+      // If both readings of a key are invalid, either issue can be the one that matters.
+      const paths = new Set(decoded.issues.map(pathOf));
+      const issues = [...earlier.filter((issue) => paths.has(pathOf(issue))), ...decoded.issues];
+      return {
+        error: invalid(key, `the key is a directory, read as an object: ${summarize(issues)}`, issues),
+      };
+    }
+  }
+
   /** Returns the schema's value for a missing key, if it accepts undefined. Never rejects. */
   async decodeMissing(key: string): Promise<Decoded<Output>> {
     const decoded = await this.#validate(key, undefined);
@@ -100,14 +124,18 @@ export class Codec<Input, Output> {
     try {
       const result = await this.#schema["~standard"].validate(input);
       if (result.issues === undefined) return { value: result.value };
-      const shown = result.issues.slice(0, ISSUES_SHOWN).map(describe);
-      if (result.issues.length > ISSUES_SHOWN) shown.push(`and ${result.issues.length - ISSUES_SHOWN} more`);
-      return { error: invalid(key, shown.join("; "), result.issues) };
+      return { error: invalid(key, summarize(result.issues), result.issues), issues: result.issues };
     } catch (cause) {
       // A transform such as `new URL(text)` throws on bad input.
       return { error: invalid(key, isError(cause) ? cause.message : String(cause), cause) };
     }
   }
+}
+
+function summarize(issues: readonly SchemaIssue[]): string {
+  const shown = issues.slice(0, ISSUES_SHOWN).map(describe);
+  if (issues.length > ISSUES_SHOWN) shown.push(`and ${issues.length - ISSUES_SHOWN} more`);
+  return shown.join("; ");
 }
 
 function describe({ message, path = [] }: SchemaIssue): string {

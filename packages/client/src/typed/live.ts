@@ -1,7 +1,8 @@
 // Keeps a validated value current. A Cache tracks the stored text, and this file validates each update in order.
 
 import type { Client } from "../client.ts";
-import { systemClock } from "../runtime/clock.ts";
+import { abortable, systemClock } from "../runtime/clock.ts";
+import { linkSignals } from "../runtime/link-signals.ts";
 import { Cache } from "../recipes/cache.ts";
 import type { CacheOptions, CacheUpdate } from "../recipes/cache.ts";
 import { CopyBudget } from "./copy-budget.ts";
@@ -10,7 +11,8 @@ import { CopyBudget } from "./copy-budget.ts";
 export interface LiveOptions<T> extends CacheOptions {
   /**
    * Called after each later change of the value, once per transaction. A directory passes a new `Map`. During a burst
-   * of writes among more than 1,000 keys, consecutive calls may share one copy of the latest state.
+   * of writes among more than 1,000 keys, consecutive calls may share one copy of the latest state. To avoid the
+   * copies, use {@link LiveDirectoryOptions.onDelta}.
    */
   readonly onChange?: ((value: T) => void) | undefined;
   /**
@@ -20,14 +22,31 @@ export interface LiveOptions<T> extends CacheOptions {
   readonly onError?: ((error: unknown) => void) | undefined;
 }
 
+/** A change of one file in a live directory. */
+export type LiveChange<T> =
+  | { readonly type: "value"; readonly key: string; readonly value: T }
+  | { readonly type: "deleted"; readonly key: string };
+
+/** Options for {@link TypedDirectory.live}. */
+export interface LiveDirectoryOptions<T> extends LiveOptions<ReadonlyMap<string, T>> {
+  /** Called with the net changes of each later transaction. Its cost does not depend on the directory's size. */
+  readonly onDelta?: ((changes: readonly LiveChange<T>[]) => void) | undefined;
+}
+
 /** A validated value that follows the server until it is closed. */
 export interface Live<T> extends AsyncDisposable {
   /** The latest valid value. It stays available during an outage and after `close`. */
   readonly value: T;
-  /** See {@link Cache.connected}. `live` always sets it. */
-  readonly connected?: boolean;
+  /** See {@link Cache.connected}. */
+  readonly connected: boolean;
   /** A signal that aborts when updates stop, because of `close` or a permanent error. */
   readonly stopped: AbortSignal;
+  /**
+   * Like {@link Cache.atLeast}. If the value at that index is invalid, it resolves with the last valid one in place.
+   *
+   * @throws signal.reason, or the reason why the updates stopped
+   */
+  atLeast(etcdIndex: number, options?: { readonly signal?: AbortSignal | undefined }): Promise<void>;
   /** Stops the updates. Idempotent. */
   close(): Promise<void>;
 }
@@ -43,17 +62,27 @@ export interface LiveState<T> {
   apply(update: CacheUpdate): Promise<boolean>;
 }
 
-/** Starts a {@link Live}. `load` builds the state from the first update, and `report` receives invalid values. */
+/** What a {@link LiveState} needs of its view. */
+export interface LiveContext {
+  /** Calls a listener in a microtask, so that one that throws does not stop the updates. Does nothing after `close`. */
+  readonly notify: <A>(listener: (argument: A) => void, argument: A) => void;
+  /** Passes an error to `onError`. */
+  readonly report: (error: unknown) => void;
+  /** Aborts when the view closes, or when its start is cancelled. */
+  readonly signal: AbortSignal;
+}
+
+/** Starts a {@link Live}. `load` builds the state from the first update. */
 export async function startLive<T>(
   client: Client,
   { key, isSingleKey }: { readonly key: string; readonly isSingleKey: boolean },
-  load: (first: CacheUpdate, report: (error: unknown) => void) => Promise<LiveState<T>>,
+  load: (first: CacheUpdate, context: LiveContext) => Promise<LiveState<T>>,
   { onChange, onError = logError, ...options }: LiveOptions<T>,
 ): Promise<Live<T>> {
-  let isClosed = false;
-  // Listeners run in microtasks, so that one that throws does not stop the updates.
-  const notify = <A>(listener: (argument: A) => void, argument: A): void => {
-    if (!isClosed && !client.closed.aborted) queueMicrotask(() => listener(argument));
+  const closed = new AbortController();
+  const { signal } = closed;
+  const notify: LiveContext["notify"] = (listener, argument) => {
+    if (!signal.aborted && !client.closed.aborted) queueMicrotask(() => listener(argument));
   };
   const report = (error: unknown): void => notify(onError, error);
 
@@ -72,12 +101,12 @@ export async function startLive<T>(
   let applied: Promise<LiveState<T> | null> | null = null;
   const onUpdate = (update: CacheUpdate): void => {
     if (applied === null) {
-      load(update, report).then(loaded.resolve, loaded.reject);
+      load(update, { notify, report, signal }).then(loaded.resolve, loaded.reject);
       applied = loaded.promise.catch(() => null);
       return;
     }
     applied = applied.then(async (state) => {
-      if (state === null || isClosed) return null;
+      if (state === null || signal.aborted) return null;
       if ((await state.apply(update)) && onChange !== undefined) notifyChange(onChange, state);
       return state;
     });
@@ -85,13 +114,15 @@ export async function startLive<T>(
   const cache = await Cache.openObserved(client, key, options, { isSingleKey, onUpdate });
   const close = (): Promise<void> => {
     copies?.flush();
-    isClosed = true;
+    closed.abort(new DOMException("the live value is closed", "AbortError"));
     return cache.close();
   };
   if (cache.stopped.aborted) report(cache.stopped.reason);
   cache.stopped.addEventListener("abort", () => report(cache.stopped.reason));
+  const unlink = linkSignals(closed, options.signal);
   try {
     const state = await loaded.promise;
+    signal.throwIfAborted();
     return {
       get value() {
         return state.value;
@@ -100,12 +131,24 @@ export async function startLive<T>(
         return cache.connected;
       },
       stopped: cache.stopped,
+      async atLeast(etcdIndex, waitOptions = {}) {
+        await cache.atLeast(etcdIndex, waitOptions);
+        await abortable(
+          Promise.resolve(applied).then(() => undefined),
+          waitOptions.signal,
+        );
+        // Closing drops the updates that are not yet validated.
+        signal.throwIfAborted();
+        client.closed.throwIfAborted();
+      },
       close,
       [Symbol.asyncDispose]: close,
     };
   } catch (error) {
     await close();
     throw error;
+  } finally {
+    unlink();
   }
 }
 

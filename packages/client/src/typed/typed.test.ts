@@ -174,6 +174,22 @@ test("applies live changes in order if an earlier one takes longer to validate",
   expect([await next(), await next(), live.value]).toEqual([1, 2, 2]);
 });
 
+test("atLeast waits until the value is validated", async () => {
+  await using server = await startTestServer();
+  const [started, slow] = [Promise.withResolvers<void>(), Promise.withResolvers<boolean>()];
+  const schema = z.number().refine(async (n) => n === 0 || (started.resolve(), slow.promise));
+  await server.client.keys.set("/n", "0");
+  await using live = await new TypedKey(server.client, "/n", schema).live();
+  const { etcdIndex } = await server.client.keys.set("/n", "1");
+  await started.promise;
+
+  const value = live.atLeast(etcdIndex).then(() => live.value);
+  await expect(live.atLeast(etcdIndex, { signal: AbortSignal.abort("enough") })).rejects.toBe("enough");
+  slow.resolve(true);
+
+  expect(await value).toBe(1);
+});
+
 test("treats an exception in a transform as an invalid value", async () => {
   await using server = await startTestServer();
   const schema = v.pipe(
