@@ -8,10 +8,14 @@ import { Client, whileLeader } from "@kv/client";
 const name = process.argv[2] ?? `pid-${process.pid}`;
 const shutdown = new AbortController();
 for (const signal of ["SIGINT", "SIGTERM"]) process.once(signal, () => shutdown.abort());
-await using client = new Client({ endpoints: process.env.KV_ENDPOINTS?.split(",") });
+const client = new Client({ endpoints: process.env.KV_ENDPOINTS?.split(",") });
 
 console.log(`${name} is campaigning`);
-await whileLeader(client, "/election", writeReports, { value: name, signal: shutdown.signal });
+try {
+  await whileLeader(client, "/election", writeReports, { value: name, signal: shutdown.signal });
+} finally {
+  await client.close();
+}
 
 /** Writes a report every second, until this leader's term ends. */
 async function writeReports({ check, fencingIndex, signal }) {
