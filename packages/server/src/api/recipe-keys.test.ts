@@ -1,6 +1,6 @@
 import { readFileSync } from "node:fs";
 import { expect, test } from "vitest";
-import { byLockOrder, claimedItem, isLockKey } from "./recipe-keys.ts";
+import { byLockOrder, claimedItem, isLockKey, isQueueItem } from "./recipe-keys.ts";
 
 const REFERENCE = readFileSync(new URL("../../../../docs/reference/recipe-keys.md", import.meta.url), "utf8");
 const UUID = "0b0e7d4e-51a1-4c5f-9d52-6f2f6f6b7a10";
@@ -48,4 +48,10 @@ test("orders imported lock keys first, and then by name or creation index", () =
   ];
 
   expect(nodes.toReversed().toSorted(byLockOrder)).toEqual(nodes);
+});
+
+test("all permanent keys of a job count as queue items, so that an undo or a rollback leaves them", () => {
+  const names = [INDEX, `delayed-001800000000000-${UUID}`];
+  const keys = ["items", "tries", "undelivered"].flatMap((part) => names.map((name) => `/q/${part}/${name}`));
+  expect([...keys, "/q/items/delayed-order", `/q/log/${INDEX}`].filter(isQueueItem)).toEqual(keys);
 });

@@ -6,7 +6,7 @@ import type { NodeExtern } from "@kv/store";
 
 /** The value of a key of a lock or an election: `UUID/LABEL`. */
 const LOCK_VALUE = /^[\da-f]{8}(?:-[\da-f]{4}){3}-[\da-f]{12}\//;
-const APPENDED_ITEM = /\/items\/(?:\d{20}|delayed-\d{15}-[\da-f-]{36})$/;
+const JOB_KEY = /\/(?:items|tries|undelivered)\/(?:\d{20}|delayed-\d{15}-[\da-f-]{36})$/;
 const IN_ORDER_NAME = /\/\d{20}$/;
 const NUMERIC_NAME = /\/(\d+)$/;
 
@@ -23,9 +23,9 @@ export function isLockKey(
   return (expires && IN_ORDER_NAME.test(key) && LOCK_VALUE.test(node.value ?? "")) || isV3Contender(node);
 }
 
-/** Reports whether a key is named like the items that a queue appends or delays. */
+/** Reports whether a key is named like the items that a queue adds, their attempt counters or their dead letters. */
 export function isQueueItem(key: string): boolean {
-  return APPENDED_ITEM.test(key);
+  return JOB_KEY.test(key);
 }
 
 /** Orders a lock's keys, holder first: imported ones, whose name exceeds their index, and then by token. */
