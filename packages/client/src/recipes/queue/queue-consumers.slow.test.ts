@@ -168,5 +168,5 @@ test("concurrent additions on one client share a write", async () => {
 test("a check of a missing node explains the alternative", async () => {
   const { client } = await start(0);
   const [missing] = await client.keys.getMany(["/missing"]);
-  expect(() => client.txn().check(missing!)).toThrow("exists: false");
+  expect(() => client.txn().check(missing!)).toThrow("pass the key first");
 });
