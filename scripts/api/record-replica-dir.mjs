@@ -1,4 +1,4 @@
-// Records a directory written by a release of @kv/replica, with the outcome of each command.
+// Records a directory written by a release of @kv/replica, with the outcome of each command and the receipts.
 // packages/replica/test/released-directories.slow.test.ts opens each recording.
 //
 //   record-replica-dir.mjs NAME PATH_TO_REPLICA_INDEX_JS
@@ -13,22 +13,29 @@ import { freePort } from "../../testing/support/free-port.mjs";
 
 const [release, library] = process.argv.slice(2);
 if (library === undefined) throw new Error("usage: record-replica-dir.mjs NAME PATH_TO_REPLICA_INDEX_JS");
-const { startReplica } = await import(pathToFileURL(library).href);
+const { CommandError, startReplica } = await import(pathToFileURL(library).href);
 const target = join(import.meta.dirname, "../../packages/replica/fixtures", release);
 const dir = mkdtempSync(join(tmpdir(), "kv-release-"));
 const lines = [];
 const outcomes = {};
+const contexts = {};
+const receipts = [];
 const machine = {
   hasSnapshot: false,
-  apply(line) {
-    if (line.startsWith("invalid")) throw new Error(`rejected ${line}`);
+  appliedIndex: () => 0,
+  readReceipt() {},
+  transaction: (applyAll) => void receipts.push(applyAll()),
+  apply(line, context) {
+    contexts[line] = context;
+    if (line.startsWith("invalid"))
+      throw new CommandError(`rejected ${line}`, { code: "INVALID", data: [line] });
     return lines.push(line);
   },
   snapshot() {
     machine.hasSnapshot = true;
     return new TextEncoder().encode(JSON.stringify(lines));
   },
-  restore() {
+  restoreStream() {
     throw new Error("a new single member has no snapshot to restore");
   },
 };
@@ -47,7 +54,8 @@ for (const line of ["tail 1", "invalid in the tail", "tail 2"]) await propose(li
 await replica[Symbol.asyncDispose]();
 mkdirSync(target, { recursive: true });
 execFileSync("tar", ["-czf", join(target, "data.tar.gz"), "-C", dir, "."]);
-writeFileSync(join(target, "expected.json"), `${JSON.stringify({ lines, outcomes }, null, 2)}\n`);
+const expected = { lines, outcomes, contexts, receipts };
+writeFileSync(join(target, "expected.json"), `${JSON.stringify(expected, null, 2)}\n`);
 rmSync(dir, { recursive: true });
 
 // Each command is its own request ID.
