@@ -74,4 +74,28 @@ export const REPLICA = [
     edits: [["replica/leadership.ts", "await node.propose(new Uint8Array(), options);", ""]],
     tests: ["replica/replica"],
   },
+  {
+    row: 512,
+    name: "an exception is fatal in entries from before format 3",
+    edits: [["replica/replicated-state.ts", "isStrict = format >= 3", "isStrict = true"]],
+    tests: ["replica/format-upgrade"],
+  },
+  {
+    row: 513,
+    name: "the format changes while an older member remains",
+    edits: [["replica/format-upgrade.ts", " || hasOlderMember(tables)) return false", ") return false"]],
+    tests: ["replica/format-upgrade"],
+  },
+  {
+    row: 514,
+    name: "a persistent machine resumes from another member's receipts",
+    edits: [["replica/receipts.ts", "content?.nodeId === this.#owner.nodeId", "content !== null"]],
+    tests: ["replica/receipts"],
+  },
+  {
+    row: 515,
+    name: "a persistent machine applies its last entry again",
+    edits: [["replica/replicated-state.ts", "receipts.resumeIndex + 1 -", "receipts.resumeIndex -"]],
+    tests: ["replica/receipts"],
+  },
 ];

@@ -19,7 +19,6 @@ const replica = await startReplica({
   join: mode === "join",
   machine,
   snapshotEntries: 25,
-  logger: { debug() {}, info() {}, warn() {}, error: console.error },
 });
 
 const calls = {
@@ -32,6 +31,9 @@ const calls = {
       throw error;
     }),
 };
-process.on("message", async ([key, name, ...args]) => process.send([key, await calls[name](...args)]));
+process.on(
+  "message",
+  ([key, name, ...args]) => void calls[name](...args).then((value) => process.send([key, value])),
+);
 process.on("disconnect", () => process.exit());
 process.send(["started"]);

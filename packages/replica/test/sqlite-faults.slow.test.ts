@@ -110,6 +110,10 @@ class Member {
     return this.#response(this.#callCount);
   }
 
+  send(number: number): Promise<unknown> {
+    return this.call("propose", transfer(number), `t${number}`);
+  }
+
   async kill(): Promise<void> {
     if (this.#child.kill("SIGKILL")) await once(this.#child, "exit");
   }
@@ -124,15 +128,13 @@ test("processes are killed during transfers, and a member is replaced", { timeou
   const ids = ["a", "b", "c"];
   const urls = JSON.stringify(await site.addresses(ids));
   const members = ids.map((id) => new Member(site.root, id, urls));
-  const send = (member: Member, number: number): Promise<unknown> =>
-    member.call("propose", transfer(number), `t${number}`);
   await members[0]!.call("propose", SETUP, "setup");
   const results: unknown[] = [];
 
   for (const [round, victims] of [[0], [0, 1, 2], [2], [1]].entries()) {
     await Promise.all(members.map((member) => member.call("ready")));
     const numbers = Array.from({ length: 30 }, (_, i) => results.length + i);
-    const attempts = numbers.map((number) => send(members[number % 3]!, number));
+    const attempts = numbers.map((number) => members[number % 3]!.send(number));
     const settled = Promise.allSettled(attempts);
     await attempts[0];
     await Promise.all(victims.map((i) => members[i]!.kill()));
@@ -142,14 +144,14 @@ test("processes are killed during transfers, and a member is replaced", { timeou
       site.wipe("c");
     }
     for (const i of victims) members[i] = new Member(site.root, ids[i]!, urls, isReplaced ? "join" : "");
-    const retries = await Promise.all(numbers.map((number) => send(members[(number + 1) % 3]!, number)));
+    const retries = await Promise.all(numbers.map((number) => members[(number + 1) % 3]!.send(number)));
     const first = await settled;
     expect(retries).toEqual(first.map((one, i) => (one.status === "fulfilled" ? one.value : retries[i])));
     results.push(...retries);
   }
 
   for (const member of members)
-    expect(await Promise.all(results.map((_, number) => send(member, number)))).toEqual(results);
+    expect(await Promise.all(results.map((_, number) => member.send(number)))).toEqual(results);
   expect(await members[0]!.call("propose", AUDIT, "audit")).toEqual(auditFor(results));
   expect(new Set(await Promise.all(members.map((member) => member.call("hash")))).size).toBe(1);
 });

@@ -376,6 +376,7 @@ export class ReplicaNode<Command, Result> implements ReplicaDriver<Command, Resu
   }
 
   #wallTimeMs(): number {
+    // oxlint-disable-next-line no-restricted-globals -- only a default; the simulator passes virtual time
     const { wallClock = Date.now } = this.#options;
     // JSON has no NaN or Infinity, and no member could decode such an entry.
     const timeMs = Math.floor(wallClock());

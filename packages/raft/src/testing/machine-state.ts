@@ -10,8 +10,8 @@ import { isPersistent } from "../replica/receipts.ts";
 
 type Machine = AnyMachine<never, unknown>;
 
-/** The wall time at which a test starts. */
-export const START_TIME_MS: number = Date.UTC(2030, 0, 1);
+/** The wall time at which a test starts: 1 January 2030. */
+export const START_TIME_MS = 1_893_456_000_000;
 
 /** Explains a difference that was found without the `state` option. */
 export const BYTES_HINT = "; if equal states can have different snapshots, set the state option";
