@@ -1,12 +1,12 @@
 // Compares the databases of members. Equal databases can have different files, and their receipts differ.
 
 import { createHash } from "node:crypto";
-import { Database } from "node:sqlite";
+import { DatabaseSync } from "node:sqlite";
 
 /** Hashes the schema and all rows, blocking meanwhile. @param {import("./sqlite.mjs").SqliteMachine} machine */
 export function contentHash(machine) {
   const [main] = machine.query("SELECT file FROM pragma_database_list WHERE name = 'main'");
-  using db = new Database(String(main?.file), { readOnly: true });
+  using db = new DatabaseSync(String(main?.file), { readOnly: true });
   const schema = db
     .prepare("SELECT type, name, sql FROM sqlite_schema WHERE name != 'replica_receipts' ORDER BY name")
     .all();

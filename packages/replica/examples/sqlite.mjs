@@ -4,7 +4,7 @@ import { randomUUID } from "node:crypto";
 import { createReadStream, mkdirSync, renameSync, rmSync } from "node:fs";
 import { rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { backup, Database } from "node:sqlite";
+import { backup, DatabaseSync } from "node:sqlite";
 import { CommandError } from "@kv/replica";
 
 // These result codes depend only on the command and the data: ERROR, FULL, TOOBIG, CONSTRAINT, MISMATCH and RANGE.
@@ -92,7 +92,7 @@ export class SqliteMachine {
   }
 
   async *snapshot() {
-    const reader = new Database(this.#path, { readOnly: true });
+    const reader = new DatabaseSync(this.#path, { readOnly: true });
     const copy = join(`${this.#path}.tmp`, randomUUID());
     // The first query fixes the transaction's view, so the copy excludes the commands that follow.
     reader.exec("BEGIN; SELECT count(*) FROM sqlite_schema");
@@ -122,7 +122,7 @@ export class SqliteMachine {
 
 /** @param {string} path */
 function open(path) {
-  const db = new Database(path);
+  const db = new DatabaseSync(path);
   // A commit needs no fsync. After a power loss, the replica applies the lost transactions again.
   db.exec("PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL");
   db.exec("PRAGMA cache_spill = OFF; PRAGMA temp_store = MEMORY"); // See REJECTED_CODES.
@@ -134,7 +134,7 @@ function open(path) {
   return db;
 }
 
-/** @param {Database} db @param {Statement} statement */
+/** @param {DatabaseSync} db @param {Statement} statement */
 function run(db, statement) {
   const [sql, ...parameters] = Array.isArray(statement) ? statement : [];
   if (typeof sql !== "string" || !ALLOWED.test(sql) || FORBIDDEN.test(sql))
