@@ -13,7 +13,7 @@ export const CONFLICT: unique symbol = Symbol("conflict");
  * three are small, because a few conflicts in a row are common even under light load. Measured with `pnpm bench recipes`,
  * with and without `--latency`.
  */
-const WINDOWS = [0.1, 0.5, 1, 64, 128];
+const WINDOWS = [0, 0.5, 2, 64, 128];
 const WINDOW_MAX_MS = 10_000;
 
 /**

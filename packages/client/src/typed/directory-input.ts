@@ -77,9 +77,8 @@ function typedValue(text: string): unknown {
 
 /** Returns whether sorted nodes are numbered from 0, as by `--lists keys`. */
 function isList(children: readonly Node[]): boolean {
-  const isAt = (child: Node, position: number): boolean =>
-    /^\d+$/.test(nameOf(child)) && Number(nameOf(child)) === position;
-  return children.length > 0 && children.every(isAt);
+  const names = children.map(nameOf);
+  return names.length > 0 && names.every((name, position) => /^\d+$/.test(name) && Number(name) === position);
 }
 
 function nameOf({ key }: Node): string {
