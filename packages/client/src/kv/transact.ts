@@ -7,12 +7,17 @@ import { ClientError } from "../errors.ts";
 import { REQUEST_OPTIONS, checkWriteOptions } from "../ignored-options.ts";
 import type { RetryDeps } from "../retry.ts";
 import type { RequestOptions } from "../transport/api-request.ts";
-import type { TypedKey } from "../typed/typed-key.ts";
 import { cleanKey } from "../wire/percent-encoding.ts";
 import type { Node, TypedNode } from "../wire/schemas.ts";
 import { unchanged } from "./checks.ts";
 import { CONFLICT, retryOnConflict } from "./conflict-loop.ts";
 import type { Txn } from "./txn.ts";
+
+/** What a read needs of a `TypedKey`. */
+interface Validator<T> {
+  readonly key: string;
+  readonly validate: (node: Node) => Promise<TypedNode<T>>;
+}
 
 /**
  * What {@link Client.transact} passes to its function: the checks and writes of a {@link Txn}, and a checked read.
@@ -21,7 +26,7 @@ import type { Txn } from "./txn.ts";
  */
 export interface Transaction extends Omit<Txn, "get" | "commit"> {
   /** Reads a typed key. Throws E_INVALID_VALUE if it is invalid. */
-  find<Input, Output>(key: TypedKey<Input, Output>): Promise<TypedNode<Output> | null>;
+  find<Output>(key: Validator<Output>): Promise<TypedNode<Output> | null>;
   /**
    * Reads a file, or returns null if it is missing. The transaction commits only if that is still true.
    *
@@ -80,9 +85,9 @@ class Attempt {
     return (await this.#commit()) ? outcome.value : CONFLICT;
   }
 
-  #find<Input, Output>(key: TypedKey<Input, Output>): Promise<TypedNode<Output> | null>;
+  #find<Output>(key: Validator<Output>): Promise<TypedNode<Output> | null>;
   #find(key: string): Promise<Node | null>;
-  async #find(target: string | TypedKey<unknown>): Promise<Node | TypedNode<unknown> | null> {
+  async #find(target: string | Validator<unknown>): Promise<Node | TypedNode<unknown> | null> {
     const key = cleanKey(this.#txn.keyOf(target));
     if (this.#txn.writesTo(key)) misuse(`transact cannot read ${key} after writing it`);
     this.#wanted.add(key);

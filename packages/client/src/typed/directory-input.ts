@@ -5,7 +5,11 @@
 
 import { parseJson } from "@kv/shared/parse-json";
 import type { Node } from "../wire/schemas.ts";
-import type { SchemaIssue } from "./codec.ts";
+
+/** The part of a schema's issue that locates it. */
+interface Issue {
+  readonly path?: readonly (PropertyKey | { readonly key: PropertyKey })[] | undefined;
+}
 
 /** The input for a schema, in which the keys that the schema rejects fall back to their plain reading. */
 export class DirectoryInput {
@@ -42,7 +46,7 @@ export class DirectoryInput {
   }
 
   /** Gives the key of an issue its plain reading. Returns false if it has no other reading. */
-  fallBack(issue: SchemaIssue): boolean {
+  fallBack(issue: Issue): boolean {
     const path = pathOf(issue);
     if (!this.#preferred.delete(path)) return false;
     this.#plain.add(path);
@@ -51,7 +55,7 @@ export class DirectoryInput {
 }
 
 /** Returns the path of an issue, in the form of a relative key. */
-export function pathOf({ path = [] }: SchemaIssue): string {
+export function pathOf({ path = [] }: Issue): string {
   return path.map((step) => `/${String(typeof step === "object" ? step.key : step)}`).join("");
 }
 
