@@ -8,13 +8,17 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { Client, Queue } from "@kv/client";
 
-await using client = new Client({ endpoints: process.env.KV_ENDPOINTS?.split(",") });
+const client = new Client({ endpoints: process.env.KV_ENDPOINTS?.split(",") });
 const mails = new Queue(client, "/mails", { attempts: 2 });
 const words = process.argv.slice(2);
 
-if (words.length === 0) await work();
-else if (words[0] === "--requeue") await requeue();
-else for (const address of words) console.log(`added job ${await mails.put(address)}`);
+try {
+  if (words.length === 0) await work();
+  else if (words[0] === "--requeue") await requeue();
+  else for (const address of words) console.log(`added job ${await mails.put(address)}`);
+} finally {
+  await client.close();
+}
 
 /** Processes jobs until SIGINT or SIGTERM, which lets the running jobs finish. */
 async function work() {

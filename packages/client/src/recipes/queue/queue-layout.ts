@@ -28,7 +28,9 @@ export function nameOf(key: string): string {
 
 /** Returns a name that sorts by due time, so that the server need not look at the jobs that are due later. */
 export function delayedName(delayMs: number): string {
-  return `delayed-${String(Math.ceil(Date.now() + delayMs)).padStart(DUE_DIGITS, "0")}-${randomUuid()}`;
+  // oxlint-disable-next-line no-restricted-globals -- names from all producers must compare, and decide only the order
+  const dueMs = Math.ceil(Date.now() + delayMs);
+  return `delayed-${String(dueMs).padStart(DUE_DIGITS, "0")}-${randomUuid()}`;
 }
 
 /** Returns the TTL of a claim that lasts at least `waitMs`. */
