@@ -8,7 +8,7 @@ import type { CacheOptions, CacheUpdate } from "../recipes/cache.ts";
 import { retry } from "../retry.ts";
 import { interruptedApply, readApplied } from "./applied-read.ts";
 import type { Tree } from "./applied-read.ts";
-import type { Codec, Decoded } from "./codec.ts";
+import type { Codec, Decoded } from "../wire/codec.ts";
 import type { LiveContext, LiveState } from "./live.ts";
 
 /**

@@ -3,7 +3,7 @@
 import { ClientError } from "../errors.ts";
 import { warnOfUnusedOptions } from "../ignored-options.ts";
 import { isError } from "../runtime/is-error.ts";
-import type { Node } from "../wire/schemas.ts";
+import type { Node } from "./schemas.ts";
 import { DirectoryInput, pathOf } from "./directory-input.ts";
 
 /** A validator that implements Standard Schema version 1, such as a zod, valibot or ArkType schema. */

@@ -4,7 +4,7 @@
 // the number, and gets its plain reading, the text, if the schema reports an issue at its path.
 
 import { parseJson } from "@kv/shared/parse-json";
-import type { Node } from "../wire/schemas.ts";
+import type { Node } from "./schemas.ts";
 
 /** The part of a schema's issue that locates it. */
 interface Issue {
