@@ -98,4 +98,16 @@ export const REPLICA = [
     edits: [["replica/replicated-state.ts", "receipts.resumeIndex + 1 -", "receipts.resumeIndex -"]],
     tests: ["replica/receipts"],
   },
+  {
+    row: 531,
+    name: "stop does not wait for pending commands",
+    edits: [["replica/replica.ts", "await this.#drain();", ""]],
+    tests: ["replica/operations"],
+  },
+  {
+    row: 532,
+    name: "ready takes a removed member of the same name for this one",
+    edits: [["replica/replica.ts", "get(self.nodeId)?.isLearner", "named(self.id)?.isLearner"]],
+    tests: ["replica/operations"],
+  },
 ];

@@ -1,6 +1,5 @@
 // Recovers from permanent quorum loss by making one stopped member the only voter of a new cluster.
 
-import { existsSync } from "node:fs";
 import { warningsOnly } from "@kv/http";
 import { readMembership } from "@kv/raft/internal";
 import { forceNewCluster as removeOtherMembers, nodeFileSystem, openStorage } from "@kv/wal";
@@ -32,7 +31,8 @@ const OPTIONS = z.strictObject({ cluster: NAME, id: NAME, dir: z.string().min(1)
  */
 export async function forceNewCluster(options: ForceNewClusterOptions): Promise<void> {
   const { cluster, id, dir } = parseOptions(OPTIONS, options);
-  if (!existsSync(dir)) throw new StartError("E_DIRECTORY", `${dir} does not exist`);
+  if ((await nodeFileSystem.status(dir)) === null)
+    throw new StartError("E_DIRECTORY", `${dir} does not exist`);
   const lock = await lockDirectory(dir, nodeFileSystem, { logger: warningsOnly });
   try {
     const identity = await readIdentity({ cluster, id, dir });

@@ -8,7 +8,7 @@ export interface WaitOptions {
   readonly timeoutMs?: number;
 }
 
-export const DEFAULT_TIMEOUT_MS = 5_000;
+const DEFAULT_TIMEOUT_MS = 5_000;
 
 /** Starts the timeout of a call with several steps. The returned function gives the options for the next step. */
 export function startDeadline(clock: Clock, options: WaitOptions): () => WaitOptions {

@@ -90,8 +90,8 @@ describe("ready", () => {
       return replica;
     };
     await using first = start(a, [a, old]);
-    await using _predecessor = start(old, [a, old]);
-    await first.transferLeader("a", FOREVER);
+    await using predecessor = start(old, [a, old]);
+    await predecessor.transferLeader("a", FOREVER);
     await first.removeMember("b", FOREVER);
     await first.addMember(next, FOREVER);
     await using second = start(next);
@@ -99,7 +99,7 @@ describe("ready", () => {
     const step = second.step.bind(second);
     second.step = (message) => {
       if (message.type !== MessageType.App) step(message);
-      else step({ ...message, entries: message.entries.filter(({ index }) => index <= 2) });
+      else step(Object.assign(message, { entries: message.entries.filter(({ index }) => index <= 2) }));
     };
     await expect.poll(() => second.members, { timeout: 60_000 }).toContainEqual({ ...old, isLearner: false });
 
