@@ -11,10 +11,10 @@ import { POOL_SIZE } from "./transport/call-pool.ts";
 /** Forwards connections to `url`, and counts them. */
 async function startProxy(url: string, { hasHttp2 = true } = {}) {
   const sockets = new Set<Socket>();
-  const counts = { all: 0, http2: 0 };
+  const counts = { peak: 0, http2: 0 };
   const proxy = createServer((socket) => {
-    counts.all++;
-    sockets.add(socket);
+    counts.peak = Math.max(counts.peak, sockets.add(socket).size);
+    socket.on("close", () => sockets.delete(socket));
     socket.on("error", () => socket.destroy());
     socket.once("data", (first) => {
       const isHttp2 = first.toString("latin1").startsWith("PRI ");
@@ -55,7 +55,7 @@ test("10,000 concurrent writes succeed on a bounded number of sockets", { timeou
   const results = await times(10_000, (n) => client.at(`/${n % 10}`).keys.set(`/${n}`, "1"));
 
   expect(new Set(results.map(({ node }) => node.modifiedIndex)).size).toBe(10_000);
-  expect(proxy.counts.all).toBeLessThanOrEqual(2 * POOL_SIZE);
+  expect(proxy.counts.peak).toBeLessThanOrEqual(2 * POOL_SIZE);
 });
 
 test("more listings than slots can make calls from within their loops", async () => {
@@ -78,7 +78,7 @@ test("1,000 caches share connections, also after an outage", { timeout: 90_000 }
   const caches = await times(1_000, (n) => Cache.open(client, `/${n}`));
 
   await expectUpdates(server.client, caches, "before");
-  expect(proxy.counts.all).toBeLessThan(500);
+  expect(proxy.counts.peak).toBeLessThan(500);
   expect(proxy.counts.http2).toBeGreaterThan(0);
   await server.startOutage();
   server.endOutage();

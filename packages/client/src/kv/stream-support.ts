@@ -2,15 +2,18 @@
 
 import { monotonicMs } from "../runtime/clock.ts";
 import { readFeatures } from "./features.ts";
+import type { Features } from "./features.ts";
 import type { Requester } from "../transport/requester.ts";
-import { isRetryable } from "../retry.ts";
+import { isRetryable, isTimeout } from "../retry.ts";
 
 /** How long a probe's result is valid, and how long a watch polls after its stream failed. */
 export const RECHECK_MS: number = 5 * 60_000;
 /** Replaces {@link RECHECK_MS} if the endpoint was only temporarily unavailable. */
 export const RETRY_MS = 5_000;
-/** A probe is shared between watches, so it also delays their cancellation by at most this long. */
+/** A probe is shared between watches, so it also delays their cancellation by this long. */
 export const PROBE_TIMEOUT_MS = 1_000;
+/** The timeout of a second probe, if the member is only busy. */
+const BUSY_PROBE_TIMEOUT_MS = 10_000;
 
 /** Remembers which endpoints offer streams. Members differ during a rolling upgrade. */
 export class StreamSupport {
@@ -42,7 +45,7 @@ export class StreamSupport {
     const { clock } = this.#requester.options;
     const known = this.#probes.get(endpoint);
     if (known !== undefined && monotonicMs(clock) < known.expiresAtMs) return known.result;
-    const result = readFeatures(this.#requester, { endpoint, timeoutMs: PROBE_TIMEOUT_MS }).then(
+    const result = this.#readFeatures(endpoint).then(
       ({ level, features }) => {
         if (level >= 1) this.#upgradedClusterId = clusterId;
         return features.includes("watch");
@@ -57,5 +60,18 @@ export class StreamSupport {
     const probe = { result, expiresAtMs: monotonicMs(clock) + RECHECK_MS };
     this.#probes.set(endpoint, probe);
     return result;
+  }
+
+  /** A burst of new views can delay the probe. If it then failed, each view would open a connection for long polls. */
+  async #readFeatures(endpoint: string): Promise<Features> {
+    const requester = this.#requester;
+    const { responseCount } = requester;
+    try {
+      return await readFeatures(requester, { endpoint, timeoutMs: PROBE_TIMEOUT_MS });
+    } catch (error) {
+      const isBusy = requester.responseCount > responseCount && requester.currentMember === endpoint;
+      if (!isBusy || !isRetryable(error) || !isTimeout(error)) throw error;
+      return readFeatures(requester, { endpoint, timeoutMs: BUSY_PROBE_TIMEOUT_MS });
+    }
   }
 }

@@ -12,8 +12,8 @@ import type { TransportResponse } from "../transport.ts";
 
 /** The streams of one connection, unless the server allows fewer. */
 const STREAMS_PER_CONNECTION = 1_000;
-/** How long an endpoint may take to confirm HTTP/2. */
-const HANDSHAKE_TIMEOUT_MS = 2_000;
+/** How long an endpoint may take to confirm HTTP/2. A busy one must not be mistaken for one without it. */
+const HANDSHAKE_TIMEOUT_MS = 8_000;
 /** How long streams use HTTP/1.1 after an endpoint has failed to confirm HTTP/2. */
 const UNSUPPORTED_MS = 60_000;
 /** A stream sends an event every 5 s. A connection that is silent for this long may be dead, and gets no new stream. */
