@@ -1,6 +1,7 @@
 // The encoding of a replica's entries and snapshots. It is stored on disk, so every later version must read it.
 // packages/replica/guide/data-directory.md describes it.
 
+import { Slab } from "../codec/slab.ts";
 import { PrefetchedChunks } from "../node/snapshot-chunks.ts";
 import type { NodeId } from "../types.ts";
 import { crc32 } from "./checksum.ts";
@@ -19,6 +20,10 @@ const BINARY = 0;
 const COMMAND_INITIAL = 0x63;
 /** The size of a snapshot chunk, which takes about a millisecond to encode. */
 const CHUNK_LENGTH = 128 * 1024;
+
+const NO_BYTES = new Uint8Array(0);
+const encoder = new TextEncoder();
+const slab = new Slab();
 
 /** The content of a normal entry. A stored session can have further fields, which have no effect. */
 export type ReplicaEntry<Command> =
@@ -95,9 +100,16 @@ export function encodeCommand(
 ): Uint8Array {
   const time = timeMs === null ? "" : `,${timeMs}`;
   const head = `["command","${nodeId}",${epoch},${sequence},${firstPending},${JSON.stringify(requestId)}${time}`;
-  return typeof payload === "string"
-    ? utf8(`${head},\n${payload}]`)
-    : concat([utf8(`\0${head}]\n`), payload]);
+  return typeof payload === "string" ? joined(`${head},\n${payload}]`, NO_BYTES) : joined(`\0${head}]\n`, payload);
+}
+
+/** Returns `text` in UTF-8, followed by `bytes`. Hot path: ASCII text needs no buffer of its own. */
+function joined(text: string, bytes: Uint8Array): Uint8Array {
+  const data = slab.cut(text.length + bytes.length);
+  const { read, written } = encoder.encodeInto(text, data);
+  if (read < text.length || written > text.length) return concat([utf8(text), bytes]);
+  data.set(bytes, written);
+  return data;
 }
 
 /** Returns the checksum of the command in an entry of format 3. It is the same for a retry on any member. */

@@ -35,8 +35,8 @@ export interface OutboxOptions {
 
 interface PendingCommand<Result> {
   readonly waiter: Waiter<Result>;
-  /** JSON text, or the bytes of a binary command. */
-  readonly payload: string | Uint8Array;
+  /** JSON text, or the bytes of a binary command. It is read only while `data` is null. */
+  payload: string | Uint8Array;
   readonly requestId: string | null;
   /** The entry that was last submitted, or null if none was. */
   data: Uint8Array | null;
@@ -72,11 +72,12 @@ export class Outbox<Result> {
   /** Sends a command and waits for its outcome. See `Replica.propose`. */
   async propose(command: unknown, options: ProposeOptions): Promise<Result> {
     options.signal?.throwIfAborted();
-    const payload = isBytes(command) ? copyBytes(command) : commandJson(command);
+    const payload = isBytes(command) ? checkBytes(command) : commandJson(command);
+    const { length } = payload;
     const requestId = checkRequestId(options.requestId);
     if (
       this.#nextSequence - this.#firstPending >= MAX_WINDOW ||
-      this.#pendingLength + payload.length > MAX_PENDING_LENGTH
+      this.#pendingLength + length > MAX_PENDING_LENGTH
     ) {
       throw new RaftError("E_BUSY", "too many commands are waiting");
     }
@@ -93,13 +94,14 @@ export class Outbox<Result> {
     };
     const sequence = this.#nextSequence++;
     this.#pending.set(sequence, pending);
-    this.#pendingLength += payload.length;
+    this.#pendingLength += length;
     try {
-      this.#send(sequence, pending);
+      // The caller may change its bytes after this call. An entry has its own copy.
+      if (!this.#send(sequence, pending) && typeof payload !== "string") pending.payload = new Uint8Array(payload);
       return await waiter.promise;
     } finally {
       this.#pending.delete(sequence);
-      this.#pendingLength -= payload.length;
+      this.#pendingLength -= length;
       while (this.#firstPending < this.#nextSequence && !this.#pending.has(this.#firstPending))
         this.#firstPending++;
     }
@@ -171,8 +173,8 @@ function notProposed(): RaftError {
   return new RaftError("E_PROPOSAL_DROPPED", "timed out waiting for a quorum; the command was not proposed");
 }
 
-function copyBytes(command: Uint8Array): Uint8Array {
-  if (command.length <= MAX_COMMAND_BYTES) return new Uint8Array(command);
+function checkBytes(command: Uint8Array): Uint8Array {
+  if (command.length <= MAX_COMMAND_BYTES) return command;
   throw new RaftError("E_CONFIG", "invalid command: it exceeds 4 MiB");
 }
 
