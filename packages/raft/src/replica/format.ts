@@ -100,7 +100,9 @@ export function encodeCommand(
 ): Uint8Array {
   const time = timeMs === null ? "" : `,${timeMs}`;
   const head = `["command","${nodeId}",${epoch},${sequence},${firstPending},${JSON.stringify(requestId)}${time}`;
-  return typeof payload === "string" ? joined(`${head},\n${payload}]`, NO_BYTES) : joined(`\0${head}]\n`, payload);
+  return typeof payload === "string"
+    ? joined(`${head},\n${payload}]`, NO_BYTES)
+    : joined(`\0${head}]\n`, payload);
 }
 
 /** Returns `text` in UTF-8, followed by `bytes`. Hot path: ASCII text needs no buffer of its own. */

@@ -97,7 +97,8 @@ export class Outbox<Result> {
     this.#pendingLength += length;
     try {
       // The caller may change its bytes after this call. An entry has its own copy.
-      if (!this.#send(sequence, pending) && typeof payload !== "string") pending.payload = new Uint8Array(payload);
+      if (!this.#send(sequence, pending) && typeof payload !== "string")
+        pending.payload = new Uint8Array(payload);
       return await waiter.promise;
     } finally {
       this.#pending.delete(sequence);
