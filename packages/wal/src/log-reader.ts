@@ -50,6 +50,8 @@ export interface LogTail {
   readonly isOpened: boolean;
   /** The position of the clean-shutdown marker, or null if there is none. Everything before it is durable. */
   readonly cleanStop: RecordPosition | null;
+  /** The offset of the last sync marker, or null if there is none. Everything before it is durable. */
+  readonly syncedOffset: number | null;
 }
 
 /**
@@ -173,6 +175,7 @@ export async function replaySegment(
     hasPadding: decoder.hasPadding,
     isOpened: replay.isSegmentOpened,
     cleanStop: kind === "clean" ? marker : null,
+    syncedOffset: syncMarkers.lastOffset,
   };
 }
 

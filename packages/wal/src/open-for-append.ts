@@ -2,8 +2,8 @@
 //
 // If writeback fails, Linux marks the page clean and keeps serving it from the page cache. The WAL can
 // therefore read correctly after a crash and still lose data at the next power loss. Such pages cannot be
-// detected, so after an unclean shutdown the last segment is rewritten to a new file before anything is
-// acknowledged.
+// detected, so after an unclean shutdown they are written again before anything is acknowledged: the frames after
+// the last sync marker, or else the whole last segment, as a new file.
 //
 // Earlier segments were fsynced before the last one was created. They are fsynced again in case the directory
 // is a fresh copy, such as a restored backup.
@@ -49,12 +49,14 @@ export async function continueLog(place: WalContext, found: LogFound): Promise<W
   assert(metadata !== null, "the WAL has metadata");
   for (const { name } of found.earlier) await syncFile(place.fileSystem, path.join(place.directory, name));
   const { offset, crc } = tail.cleanStop ?? { offset: tail.endOffset, crc: tail.crc };
-  if (tail.cleanStop !== null && !(await hasHardLinks(place, tail.segment))) {
-    const file = await SegmentFile.open(place.directory, tail.segment, offset, place.fileSystem);
+  if (tail.kind === "torn") await saveTornSegment(place, tail);
+  const durableEnd = tail.cleanStop?.offset ?? tail.syncedOffset;
+  if (durableEnd !== null && !(await hasHardLinks(place, tail.segment))) {
+    const unsynced = tail.bytes.subarray(durableEnd, offset);
+    const file = await SegmentFile.open(place.directory, tail.segment, offset, unsynced, place.fileSystem);
     await place.fileSystem.syncDirectory(place.directory);
     return new WalWriter(file, new Encoder(crc), metadata, hardState, last);
   }
-  if (tail.kind === "torn") await saveTornSegment(place, tail);
   const encoder = new Encoder(crc);
   let content = tail.bytes.subarray(0, offset);
   if (!tail.isOpened) {

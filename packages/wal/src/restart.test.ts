@@ -44,6 +44,27 @@ describe("after a failed fsync", () => {
     expect((await reopen(disk.crash(LOST_POWER))).entries).toEqual(entriesOf(1, 4));
   });
 
+  test.each([1, 2, 3])(
+    "and %i more at startup, a preallocated segment is made durable in place",
+    async (count) => {
+      const disk = new SimulatedDisk();
+      const wal = await createLog(disk, { preallocate: true });
+      await wal.raiseFormat(4);
+      const entries = entriesOf(1, 3, 1, 5_000);
+      await wal.save(stateOf(2), entries.slice(0, 2), true);
+      disk.failOnce("datasync");
+      await expect(wal.save(stateOf(3), entries.slice(2), true)).rejects.toMatchObject({ code: "E_FAILED" });
+      for (let failures = 0; failures < count; failures++) {
+        disk.failOnce("datasync");
+        await expect(reopen(disk)).rejects.toMatchObject({ code: "E_FAILED" });
+      }
+      disk.failOnce("rename"); // A new file would need one.
+
+      expect((await reopen(disk)).entries).toEqual(entries);
+      expect((await reopen(disk.crash(LOST_POWER))).entries).toEqual(entries);
+    },
+  );
+
   test("the next start makes the hard state durable, so no vote is cast twice", async () => {
     const disk = new SimulatedDisk();
     const wal = await createLog(disk);

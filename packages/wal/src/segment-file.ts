@@ -41,15 +41,21 @@ export class SegmentFile {
     this.#sizeBytes = this.#syncedBytes = sizeBytes;
   }
 
-  /** Opens a segment and durably truncates it to `sizeBytes`, which drops any zeros that etcd 3 preallocated. */
+  /**
+   * Opens a segment and durably truncates it to `sizeBytes`, which drops any preallocated zeros.
+   *
+   * @param unsynced The last bytes before `sizeBytes`, which may not be durable. They are written again.
+   */
   static async open(
     directory: string,
     segment: Segment,
     sizeBytes: number,
+    unsynced: Uint8Array,
     fileSystem: FileSystem,
   ): Promise<SegmentFile> {
     const file = await fileSystem.open(path.join(directory, segment.name), "write", SEGMENT_MODE);
     try {
+      await writeAll(file, unsynced, sizeBytes - unsynced.length);
       await file.truncate(sizeBytes);
       await file.datasync();
       return new SegmentFile(segment, file, (await file.openDurable?.()) ?? null, sizeBytes);

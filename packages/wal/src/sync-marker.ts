@@ -25,6 +25,8 @@ export function isSyncMarker(bytes: Uint8Array, offset: number, record: Omit<Rec
  * a segment without markers, and then every hole that precedes a valid frame is corruption again.
  */
 export class SyncMarkerTracker {
+  /** The offset of the last marker, or null if there is none. */
+  lastOffset: number | null = null;
   /** The number of saves with entries since the last marker. Each is fsynced, so a marker must precede the second. */
   #saveCount = Infinity;
   #previous: RecordType = RecordType.Crc;
@@ -35,8 +37,10 @@ export class SyncMarkerTracker {
 
   take(decoder: Decoder): void {
     const { bytes, offset, type } = decoder;
-    if (isSyncMarker(bytes, offset, decoder)) this.#saveCount = 0;
-    else if (type === RecordType.Entry && this.#previous !== RecordType.Entry) this.#saveCount++;
+    if (isSyncMarker(bytes, offset, decoder)) {
+      this.#saveCount = 0;
+      this.lastOffset = offset;
+    } else if (type === RecordType.Entry && this.#previous !== RecordType.Entry) this.#saveCount++;
     this.#previous = type;
   }
 }

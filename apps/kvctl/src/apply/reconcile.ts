@@ -44,7 +44,7 @@ export interface Goal {
   readonly listsHidden?: boolean;
   /** Returns the changes for the live nodes. It is called once per attempt. */
   readonly plan: (live: ReadonlyMap<string, Node>) => Change[];
-  /** Whether to create the directory even if it gets no keys. Default: false. */
+  /** Whether to create the directory, or to end an interrupted run in it, even if no key changes. Default: false. */
   readonly createsEmpty?: boolean;
   /** Whether the run may take several steps without --batches. It is called until it returns true. */
   readonly allowsSteps?: (live: ReadonlyMap<string, Node>) => boolean;
@@ -121,8 +121,8 @@ export async function reconcile(call: Call, { client, signal }: Connection, goal
     if (changes.length > 0 && count === 0) await goal.beforeFirstWrite?.();
     if (batches.length > 1) await goal.beforeSteps?.(target);
     try {
-      if (changes.length > 0 && !(await writer.write(batches, obstacle === null, goal.marksOneStep)))
-        return false;
+      const isDue = changes.length > 0 || (goal.createsEmpty === true && writer.hasMark);
+      if (isDue && !(await writer.write(batches, obstacle === null, goal.marksOneStep))) return false;
     } catch (error) {
       if ((await goal.recovers?.(error, target)) === true) return false;
       if (level < 1 && hasTxn && isCode(error, EtcdErrorCode.LimitExceeded)) {

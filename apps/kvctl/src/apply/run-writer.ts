@@ -52,6 +52,8 @@ export class RunWriter {
   #storesHidden = false;
   /** Whether the version key holds a mark of this run. */
   #isMarked = false;
+  /** Whether the version key, as last read, holds a mark of a run that was interrupted. */
+  #followsInterrupted = false;
   /** Whether a file has been written outside a transaction since the last mark. */
   #hasSingleFiles = false;
 
@@ -68,6 +70,11 @@ export class RunWriter {
     this.#report = report;
   }
 
+  /** Whether the version key has a mark, which tells readers that the directory is half written. */
+  get hasMark(): boolean {
+    return this.#isMarked || this.#followsInterrupted;
+  }
+
   /** Reads the version key, once no other run is writing. Call it before reading the directory. */
   async begin(): Promise<void> {
     if (!this.#usesVersion) return;
@@ -77,7 +84,8 @@ export class RunWriter {
       const index = version?.modifiedIndex ?? null;
       if (index !== this.#versionIndex) [this.#versionIndex, this.#isMarked, idleMs] = [index, false, 0];
       this.#storesHidden = showsHiddenKeys(version?.value);
-      if (this.#isMarked || runMarkOf(version?.value ?? null) === null || idleMs >= OTHER_RUN.idleMs) return;
+      this.#followsInterrupted = !this.#isMarked && runMarkOf(version?.value ?? null) !== null;
+      if (!this.#followsInterrupted || idleMs >= OTHER_RUN.idleMs) return;
       await setTimeout(OTHER_RUN.pollMs);
       signal?.throwIfAborted();
     }

@@ -26,7 +26,8 @@ export function parseJson<T>(data: Uint8Array | string): T {
  * @throws {TypeError} for a Map, Date, Buffer, promise, function, NaN or any other value that JSON cannot represent.
  */
 export function toJson(value: unknown): string {
-  return JSON.stringify(value ?? null, checkValue);
+  // Most results are scalars, for which the replacer would triple the cost.
+  return JSON.stringify(value ?? null, typeof value !== "object" && isPlain(value) ? undefined : checkValue);
 }
 
 function checkValue(this: Readonly<Record<string, unknown>>, key: string, converted: unknown): unknown {
