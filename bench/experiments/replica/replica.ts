@@ -1,6 +1,6 @@
 // Measures the commands per second of @kv/replica on three processes, alternately with another program.
 //
-//   pnpm bench replica [--callers 64,1] [--bytes 10000,100] [--json] [--follower] [--peer COMMAND] [--rounds 5]
+//   pnpm bench replica [--callers 64,1] [--bytes 10000,100] [--json] [--follower] [--peer COMMAND] [--rounds 11]
 
 import { spawn } from "node:child_process";
 import { once } from "node:events";
@@ -15,13 +15,13 @@ import { median } from "../../harness/median.ts";
 import { orderOf } from "../../harness/programs.ts";
 import { markdown } from "../../report/table.ts";
 
-const SAMPLE_MS = 2_000;
+const SAMPLE_MS = 1_000;
 
 const { values: options } = parseArgs({
   options: {
     callers: { type: "string", default: "64,1" },
     bytes: { type: "string", default: "10000,100" },
-    rounds: { type: "string", default: "5" },
+    rounds: { type: "string", default: "11" },
     json: { type: "boolean", default: false },
     follower: { type: "boolean", default: false },
     peer: { type: "string" },
