@@ -16,6 +16,9 @@ const BATCH_SIZE_BYTES = 64 * 1024;
 /** A buffer that grows beyond this size is discarded after use. */
 const KEPT_SIZE_BYTES = 4 * 1024 * 1024;
 
+/** An upper bound on a frame's size without its entry's data, and on that of a hard state. */
+const FRAME_OVERHEAD_BYTES = 96;
+
 const NO_BYTES = new Uint8Array(0);
 
 /** The size of the length field that precedes each record. */
@@ -65,6 +68,14 @@ export class Encoder {
     this.#data.uint64(1, format);
     this.#data.uint64(2, batchOffset + this.#frames.length);
     this.putRecord(RecordType.Format, this.#data.view());
+  }
+
+  /** Grows the buffer once. Doubling it would allocate and copy a large batch several times. */
+  putEntries(entries: readonly Entry[]): void {
+    let sizeBytes = 0;
+    for (const { data } of entries) sizeBytes += FRAME_OVERHEAD_BYTES + (data?.length ?? 0);
+    this.#frames.reserve(FRAME_OVERHEAD_BYTES + sizeBytes); // a hard state may follow
+    for (const entry of entries) this.putEntry(entry);
   }
 
   putEntry(entry: Entry): void {

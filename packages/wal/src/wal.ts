@@ -365,7 +365,7 @@ export class Wal implements AsyncDisposable {
     // Only one save is deferred at a time, so that later ones cannot postpone its flush.
     const isDeferred = flushLater !== undefined && !sync && writer.encoder.isEmpty;
     const encoder = writer.beginWrite();
-    for (let i = 0; i < entries.length; i++) encoder.putEntry(entries[i]!);
+    encoder.putEntries(entries);
     if (hasState) encoder.putState(hardState);
 
     this.#cancelFlush?.();

@@ -62,14 +62,14 @@ export class Writer {
    */
   uint64(field: number, value: number): void {
     if (!(Number.isSafeInteger(value) && value >= 0)) throw rangeError(value);
-    this.#reserve(SCALAR_MAX_BYTES);
+    this.reserve(SCALAR_MAX_BYTES);
     this.#tag(field, VARINT);
     this.#varint(value);
   }
 
   /** Writes a 64-bit varint from two unsigned 32-bit halves. */
   uint64Halves(field: number, high: number, low: number): void {
-    this.#reserve(SCALAR_MAX_BYTES);
+    this.reserve(SCALAR_MAX_BYTES);
     this.#tag(field, VARINT);
     this.#halves(high, low);
   }
@@ -103,7 +103,7 @@ export class Writer {
 
   /** Writes a boolean field, even if it is false. */
   bool(field: number, value: boolean): void {
-    this.#reserve(SCALAR_MAX_BYTES);
+    this.reserve(SCALAR_MAX_BYTES);
     this.#tag(field, VARINT);
     this.#buffer[this.#length++] = value ? 1 : 0;
   }
@@ -119,7 +119,7 @@ export class Writer {
    * text.ts).
    */
   string(field: number, value: string): void {
-    this.#reserve(SCALAR_MAX_BYTES + TEXT_UNIT_MAX_BYTES * value.length);
+    this.reserve(SCALAR_MAX_BYTES + TEXT_UNIT_MAX_BYTES * value.length);
     this.#tag(field, LENGTH_DELIMITED);
     // The encoded size is not known yet. Size the length prefix for ASCII, and move the text if the prefix
     // turns out longer.
@@ -133,14 +133,14 @@ export class Writer {
 
   /** Writes the tag and length of a nested message. The caller must write exactly `sizeBytes` bytes next. */
   message(field: number, sizeBytes: number): void {
-    this.#reserve(SCALAR_MAX_BYTES);
+    this.reserve(SCALAR_MAX_BYTES);
     this.#tag(field, LENGTH_DELIMITED);
     this.#varint(sizeBytes);
   }
 
   /** Writes bytes without a tag or length prefix. */
   raw(value: Uint8Array): void {
-    this.#reserve(value.length);
+    this.reserve(value.length);
     this.#buffer.set(value, this.#length);
     this.#length += value.length;
   }
@@ -185,7 +185,8 @@ export class Writer {
     this.#varint(high * 16 + (low >>> 28));
   }
 
-  #reserve(sizeBytes: number): void {
+  /** Grows the buffer, so that `sizeBytes` more fit. */
+  reserve(sizeBytes: number): void {
     const needed = this.#length + sizeBytes;
     if (needed <= this.#buffer.length) return;
     const grown = new Uint8Array(Math.max(needed, this.#buffer.length * 2));
