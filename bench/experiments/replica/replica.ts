@@ -1,6 +1,7 @@
 // Measures the commands per second of @kv/replica on three processes, alternately with another program.
 //
 //   pnpm bench replica [--callers 64,1] [--bytes 10000,100] [--json] [--follower] [--peer COMMAND] [--rounds 11]
+//     [--node-flag=FLAG]
 
 import { spawn } from "node:child_process";
 import { once } from "node:events";
@@ -25,13 +26,15 @@ const { values: options } = parseArgs({
     json: { type: "boolean", default: false },
     follower: { type: "boolean", default: false },
     peer: { type: "string" },
+    "node-flag": { type: "string", multiple: true, default: [] },
   },
 });
 
 /** Sends a line to a member, and returns the line with which it responds. */
 type Member = (line: string) => Promise<string>;
 
-const own = [process.execPath, join(import.meta.dirname, "member.ts"), options.json ? "json" : "bytes"];
+const MEMBER = join(import.meta.dirname, "member.ts");
+const own = [process.execPath, ...options["node-flag"], MEMBER, options.json ? "json" : "bytes"];
 const [rounds = 0] = numbersOf("rounds");
 const lines: string[][] = [];
 for (const callers of numbersOf("callers")) {

@@ -6,7 +6,7 @@ import { promisify } from "node:util";
 import { expect, test } from "vitest";
 import { startTestServer } from "./testing/index.ts";
 
-test("the README example prints the swapped value and exits", async () => {
+test("the README example prints the updated value and exits", async () => {
   const readme = await readFile(new URL("../README.md", import.meta.url), "utf8");
   const examples = [...readme.matchAll(/```ts\n(.*?)\n```/gs)].map(([, code]) => code);
   expect(examples).toHaveLength(1);
@@ -19,5 +19,5 @@ test("the README example prints the swapped value and exits", async () => {
     { cwd: import.meta.dirname },
   );
 
-  expect(stdout).toBe("blue\n");
+  expect(stdout).toBe("1\n");
 });

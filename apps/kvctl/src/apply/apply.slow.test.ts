@@ -230,3 +230,13 @@ test("the text 1.0 survives a YAML export without quotes", async () => {
   expect(stdout).toBe("version: 1.0\n");
   expect(await apply(stdout)).toEqual({ exitCode: 0, stdout: "", stderr: "no changes\n" });
 });
+
+test("an apply without changes ends a run that was interrupted after its last value", async () => {
+  await apply("a: 1\n");
+  await server.client.keys.set("/app/_apply", "step", { prevExist: true });
+
+  expect(await apply("a: 1\n", "--dry-run")).toMatchObject({ exitCode: 0 });
+  expect((await server.client.keys.find("/app/_apply"))?.node.value).toBe("step");
+  expect(await apply("a: 1\n")).toMatchObject({ exitCode: 0 });
+  expect((await server.client.keys.find("/app/_apply"))?.node.value).toBe("");
+});

@@ -44,8 +44,7 @@ export async function readApplied(client: Client, key: string, options: GetOptio
 
 /** Returns the error for a directory in which an apply was interrupted. */
 export function interruptedApply(key: string): ClientError {
-  const hint = `run it again, and if it finds no changes, delete ${key}${VERSION_KEY}`;
-  return new ClientError("E_INVALID_VALUE", `kvctl apply has not finished in ${key}; ${hint}`, { key });
+  return new ClientError("E_INVALID_VALUE", `kvctl apply has not finished in ${key}; run it again`, { key });
 }
 
 async function readTree(client: Client, key: string, options: GetOptions): Promise<Tree> {
