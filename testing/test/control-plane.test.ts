@@ -15,6 +15,8 @@ const TENANTS = ["acme", "../other", "_hidden", "a/b ü"];
 /** A paused instance keeps its claims for 30 s. */
 const DRAIN_MS = 120_000;
 
+const isWork = (file: string) => /^(?:accepted|jobs|locks) /.test(file);
+
 async function startInstance(endpoints: readonly string[]) {
   const env = { ...process.env, KV_ENDPOINTS: endpoints.join() };
   const child = spawn(process.execPath, [EXAMPLE], { env });
@@ -89,7 +91,6 @@ test("each order is booked once through leader kills, a rolling restart and a pa
     return nodes.filter(({ dir }) => !dir).map(({ key }) => keyNames(key).join(" > "));
   };
   const settled = { timeout: DRAIN_MS, interval: 200 };
-  const isWork = (file: string) => /^(?:accepted|jobs|locks) /.test(file);
   await expect.poll(async () => (await filesIn("/")).filter(isWork), settled).toEqual([]);
   const urls = new Set(instances.map(({ url }) => url));
   await expect

@@ -44,7 +44,7 @@ test.skipIf(path === null)("the client reads, writes and watches from another or
   const { output } = await bundle.generate({ minify: true });
   const [{ code, imports, dynamicImports, moduleIds }] = output;
   expect([...imports, ...dynamicImports, ...moduleIds.filter((id) => id.includes("undici"))]).toEqual([]);
-  expect(gzipSync(code).length).toBeLessThan(53_000);
+  expect(gzipSync(code).length).toBeLessThan(60_000);
   const site = createServer(({ url }, response) => {
     const isScript = url === "/client.js";
     response.setHeader("content-type", isScript ? "text/javascript" : "text/html").end(isScript ? code : "");

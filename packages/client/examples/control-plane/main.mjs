@@ -49,8 +49,8 @@ const routes = {
 };
 
 await using liveInstances = await instances.live();
-await using server = createServer(serve).listen(0, "127.0.0.1");
-await once(server, "listening");
+await using server = createServer((request, response) => void serve(request, response));
+await once(server.listen(0, "127.0.0.1"), "listening");
 const url = `http://127.0.0.1:${server.address().port}`;
 await using instance = await register(client, key`/instances/${randomUUID()}`, url);
 console.log(`registered ${url} as ${instance.key}`);
@@ -71,11 +71,11 @@ function keysOf(tenant) {
 }
 
 async function serve(request, response) {
-  const { pathname, searchParams } = new URL(request.url, url);
-  const route = routes[`${request.method} ${pathname}`];
-  if (route === undefined) return response.writeHead(404).end();
   try {
-    response.end(JSON.stringify(await route(searchParams.get("tenant") ?? "", request)));
+    const { pathname, searchParams } = new URL(request.url, url);
+    const route = routes[`${request.method} ${pathname}`];
+    if (route === undefined) response.writeHead(404).end();
+    else response.end(JSON.stringify(await route(searchParams.get("tenant") ?? "", request)));
   } catch (error) {
     response.writeHead(error instanceof KvError && error.isTemporary ? 503 : 400).end(String(error));
   }
