@@ -31,6 +31,7 @@ import { Outbox } from "./outbox.ts";
 import type { Outcome } from "./outcome.ts";
 import { ReplicatedState, type StateObserver } from "./replicated-state.ts";
 import { RetryWindow } from "./retry-window.ts";
+import { explainConflict } from "./unrelated-log.ts";
 
 const DEFAULT_HEARTBEAT_MS = 100;
 const DEFAULT_RETRY_WINDOW_MS = 30_000;
@@ -264,7 +265,7 @@ export class ReplicaNode<Command, Result> implements ReplicaDriver<Command, Resu
       tickMs: this.#heartbeatMs,
       snapshots,
       onFatal: (error) => {
-        this.#failure = error;
+        this.#failure = explainConflict(error, self.id, this.#state.membership);
         this.#schedule();
       },
     });
