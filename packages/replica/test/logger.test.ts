@@ -2,8 +2,10 @@
 
 import { Console } from "node:console";
 import { PassThrough } from "node:stream";
+import { parseNodeId } from "@kv/raft";
 import { pino } from "pino";
-import { expect, test } from "vitest";
+import { expect, test, vi } from "vitest";
+import { MemberLogger } from "../src/logger.ts";
 import { PATIENT, Site } from "./cluster.test.support.ts";
 
 const POLL = { timeout: 60_000 };
@@ -35,6 +37,21 @@ test("console gets every field", async () => {
   await site.startAll(await site.addresses(["a"]), { logger: new Console({ stdout, colorMode: false }) });
 
   expect(stdout.read()).toContain("leader changed { member: 'a', leader: 'a' }");
+});
+
+test.for(["peer", "from", "to"])("every level and every child logs the field %s by name", (field) => {
+  const write = vi.fn<(message: string, fields?: object) => void>();
+  const root = new MemberLogger({ debug: write, info: write, warn: write, error: write }, { member: "a" });
+  const nodeId = parseNodeId("1f");
+  const loggers = [root, root.child({}), root.child({}).child({})];
+  root.addNames([{ id: "b", nodeId, address: "b" }]);
+
+  for (const logger of loggers) {
+    for (const level of ["debug", "info", "notice", "warn", "error"] as const) {
+      logger[level]("text", { [field]: nodeId });
+      expect(write.mock.calls.splice(0)).toEqual([["text", { member: "a", [field]: "b" }]]);
+    }
+  }
 });
 
 test("onLeaderChange gets the leaders' names, and null when the member stops", async () => {

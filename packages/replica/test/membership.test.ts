@@ -3,7 +3,11 @@
 import { join } from "node:path";
 import { connect, createServer } from "node:net";
 import { pipeline } from "node:stream";
-import { expect, test } from "vitest";
+import { ConfChangeType, EntryType } from "@kv/raft";
+import { encodeConfChange } from "@kv/raft/codec";
+import { openStorage } from "@kv/wal";
+import { expect, test, vi } from "vitest";
+import { readIdentity } from "../src/identity.ts";
 import { forceNewCluster } from "../src/index.ts";
 import { linesOf, PATIENT, Site, type Member } from "./cluster.test.support.ts";
 
@@ -124,6 +128,22 @@ test("forceNewCluster rejects a running, removed or other member, and a director
   await expect(force("a", ".")).rejects.toThrow("is not a member's data directory");
 });
 
+test("forceNewCluster counts a removal of the survivor that is not committed yet", async () => {
+  const site = new Site();
+  await site.startAll(await site.addresses(["a", "b"]));
+  await site.stopAll();
+  const survivor = { cluster: "test", id: "a", dir: join(site.root, "a") };
+  const { nodeId, clusterId } = (await readIdentity(survivor))!;
+  const { stable, memory } = await openStorage(survivor.dir, { nodeId, clusterId });
+  const { hardState } = memory.initialState();
+  const data = encodeConfChange({ id: nodeId, type: ConfChangeType.RemoveNode, nodeId, context: null });
+  const entry = { type: EntryType.ConfChange, term: hardState.term, index: memory.lastIndex() + 1, data };
+  await stable.save({ hardState, entries: [entry], snapshot: null, mustSync: true });
+  await stable.close();
+
+  await expect(forceNewCluster(survivor)).rejects.toThrow("a was removed");
+});
+
 test("while a member is down, another can move, and a removal that loses quorum is rejected", async () => {
   const site = new Site();
   const { a, b, c } = await site.startAll(await site.addresses(["a", "b", "c"]));
@@ -218,6 +238,37 @@ test("a running member stops if its leader belongs to a cluster that was created
 
   expect(failure).toContain("have unrelated raft logs");
   expect(await linesOf(c)).toContain("second cluster");
+});
+
+test("a running member stops with the same error if the new cluster has no log ID yet", async () => {
+  const site = new Site();
+  const { hidden, ...members } = await site.addresses(["a", "b", "c", "hidden"]);
+  const options = { snapshotEntries: 10_000 };
+  await site.startAll(members, options);
+  await site.stopAll();
+  site.wipe("b");
+  site.wipe("c");
+  const listen = { host: "127.0.0.1", port: Number(new URL(hidden).port) };
+  const { replica } = await site.start("a", members, { ...options, listen });
+  const failures: string[] = [];
+  replica.stopped.catch((error: unknown) => failures.push(String(error)));
+  const others = [];
+  for (const id of ["b", "c"]) {
+    const other = (await site.start(id, members, options)).replica;
+    // The log ID comes from the first session, which this never lets the member open.
+    vi.spyOn(other.node, "submit").mockReturnValue("ok");
+    others.push(other);
+  }
+
+  // Each election adds an entry with a new term. Only raft's comparison of terms can detect the other log.
+  for (let i = 0; failures.length === 0; i++) {
+    const next = others[i % 2]!;
+    await next.transferLeader(next.id).catch((error: unknown) => {
+      expect(error).toMatchObject({ code: "E_UNAVAILABLE" }); // the survivor's term can depose a leader
+    });
+  }
+
+  expect(failures[0]).toMatch(/a and [bc] have unrelated raft logs/);
 });
 
 test("a stale member with the longer log is not elected if it starts first, and stops once it is outvoted", async () => {

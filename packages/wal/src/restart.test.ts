@@ -221,3 +221,26 @@ test("makes a freshly copied WAL durable before acknowledging writes", async () 
 
   expect((await reopen(copy.crash(LOST_POWER))).entries).toEqual(entriesOf(1, 10));
 });
+
+test.for([
+  { preallocate: false, isClosed: false },
+  { preallocate: true, isClosed: false },
+  { preallocate: true, isClosed: true },
+])(
+  "no start modifies a hard-linked copy: preallocate $preallocate, closed $isClosed",
+  async ({ preallocate, isClosed }) => {
+    const disk = new SimulatedDisk();
+    const first = await createLog(disk, { preallocate });
+    if (preallocate) await first.raiseFormat(4);
+    for (const entry of entriesOf(1, 3)) await first.save(stateOf(entry.index), [entry], true);
+    if (isClosed) await first.close();
+    const last = `${WAL_DIR}/${segmentNames(disk).at(-1)}`;
+    disk.files.set("/copy/segment.wal", disk.files.get(last)!);
+    const copied = disk.content("/copy/segment.wal");
+
+    const { wal } = await reopen(disk);
+    await wal.save(stateOf(4), [entryOf(4)], true);
+
+    expect(disk.content("/copy/segment.wal")).toEqual(copied);
+  },
+);

@@ -1,4 +1,4 @@
-import type { Socket } from "node:net";
+import { Socket } from "node:net";
 import { Writable } from "node:stream";
 import { setImmediate } from "node:timers/promises";
 import * as fc from "fast-check";
@@ -54,4 +54,22 @@ test.each([1, 1_000])("reports backpressure for 100 KB in %i deferred responses"
 
   expect(sent()).toBe("");
   expect(output.isStuck).toBe(true);
+});
+
+test("isSent is true only if the socket has completed every write, however small", async () => {
+  await fc.assert(
+    fc.property(fc.array(fc.constantFrom(1, 100, 100_000, "complete")), (steps) => {
+      const socket = new Socket();
+      const completions: (() => void)[] = [];
+      const write = (_chunk: Buffer, _encoding: string, done: () => void): void =>
+        void completions.push(done);
+      Object.assign(socket, { _write: write, _writev: null });
+      const output = new Output(socket, new WriteBatcher());
+      for (const step of steps) {
+        if (typeof step === "string") completions.shift()?.();
+        else output.writeBytes(new Uint8Array(step));
+        expect(output.isSent).toBe(completions.length === 0);
+      }
+    }),
+  );
 });
