@@ -5,6 +5,8 @@ import { instantClock } from "../../test/support/scripted-server.ts";
 import { Client, TypedKey } from "../index.ts";
 import type { StandardSchema } from "../index.ts";
 import { startTestServer } from "../testing/index.ts";
+import { Codec } from "../wire/codec.ts";
+import { loadKey } from "./live-key.ts";
 
 const Pair = z.strictObject({ a: z.int(), b: z.int() });
 
@@ -105,6 +107,49 @@ test("follows a key that changes between a file, a directory and nothing", async
   }
 
   expect(seen).toEqual([1, 2, 3, 0]);
+});
+
+test("does not return a read that overlapped an apply, even if that has since finished", async () => {
+  await using server = await startTestServer();
+  const { client } = server;
+  const write = (name: string, mark: string): Promise<unknown> =>
+    client.request("POST", "/kv/txn", {
+      json: {
+        writes: [
+          { op: "set", key: `/c/${name}`, value: "2" },
+          { op: "set", key: "/c/_apply", value: mark },
+        ],
+      },
+    });
+  await client.txn().set("/c/a", "1").set("/c/b", "1").commit();
+  await write("a", "start");
+  const find = client.keys.find.bind(client.keys);
+  vi.spyOn(client.keys, "find").mockImplementationOnce(async (key, options) => {
+    await write("b", "");
+    return find(key, options);
+  });
+
+  expect((await new TypedKey(client, "/c", Pair).get()).value).toEqual({ a: 2, b: 2 });
+});
+
+test("after a gap, drops a change that it has read and that the cache never saw", async () => {
+  await using server = await startTestServer();
+  const { client } = server;
+  const { etcdIndex } = await client.keys.set("/c/a", "1");
+  const cached = { changes: [], isDirectory: true, isState: true, isStale: false };
+  await client.keys.set("/c/b", "2");
+  const state = await loadKey(
+    { client, key: "/c", codec: new Codec(z.record(z.string(), z.int()), {}) },
+    {},
+    { ...cached, index: etcdIndex },
+    { notify: vi.fn(), report: vi.fn(), signal: client.closed },
+  );
+  expect(state.value).toEqual({ a: 1, b: 2 });
+
+  const afterGap = { ...cached, index: (await client.keys.delete("/c/b")).etcdIndex };
+
+  expect([await state.apply(afterGap), state.value]).toEqual([true, { a: 1 }]);
+  expect(await state.apply(afterGap)).toBe(false);
 });
 
 test("needs only read permission for the directory's contents", async () => {

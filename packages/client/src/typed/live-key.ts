@@ -11,6 +11,9 @@ import type { Tree } from "./applied-read.ts";
 import type { Codec, Decoded } from "../wire/codec.ts";
 import type { LiveContext, LiveState } from "./live.ts";
 
+/** The fields that show whether two reads are equal. A node's `ttl` changes without a write. */
+const FILE_FIELDS = ["key", "value", "modifiedIndex", "nodes"];
+
 /**
  * Builds the state from the cache's first update.
  *
@@ -24,6 +27,8 @@ export async function loadKey<Input, T>(
 ): Promise<LiveState<T>> {
   /** The index of the latest read. The value includes the updates up to it. Infinity requires another read. */
   let readIndex = -1;
+  /** Identifies the files of the latest read. Null if the value is from the cache, or the read has failed. */
+  let readFiles: string | null = null;
   let wasDirectory = first.isDirectory;
 
   const read = (stale: boolean): Promise<Tree | null> =>
@@ -31,6 +36,7 @@ export async function loadKey<Input, T>(
 
   const decode = async (update: CacheUpdate, onInterrupted: () => void): Promise<Decoded<T>> => {
     if (!update.isDirectory && update.index > readIndex) {
+      [readIndex, readFiles] = [-1, null];
       const text = update.changes.find((change) => change.key === key)?.file?.value;
       return text === undefined ? codec.decodeMissing(key) : codec.decode(key, text);
     }
@@ -38,6 +44,7 @@ export async function loadKey<Input, T>(
     if (tree === null) onInterrupted();
     while (tree === null) tree = await read(false);
     readIndex = update.isStale ? Infinity : tree.index;
+    readFiles = JSON.stringify(tree.node, FILE_FIELDS);
     return tree.node === null ? codec.decodeMissing(key) : codec.decodeTree(key, tree.node);
   };
 
@@ -51,13 +58,15 @@ export async function loadKey<Input, T>(
     apply: async (update) => {
       const hasChanges = update.changes.length > 0 || update.isDirectory !== wasDirectory;
       wasDirectory = update.isDirectory;
-      // After a restore, a new state can have a lower index than the latest read.
-      if (update.isState && update.index < readIndex) readIndex = Infinity;
+      const previousFiles = readFiles;
+      // A gap or a restore can undo a change that only the latest read has seen, so the cache reports no difference.
+      if (update.isState && previousFiles !== null) readIndex = Infinity;
       else if (!hasChanges || update.index <= readIndex) return false;
       const decoded = await decode(update, () => report(interruptedApply(key))).catch((error: unknown) => {
-        readIndex = -1;
+        [readIndex, readFiles] = [-1, null];
         return { error };
       });
+      if (readFiles !== null && readFiles === previousFiles) return false;
       if ("error" in decoded) report(decoded.error);
       else state.value = decoded.value;
       return "value" in decoded;
