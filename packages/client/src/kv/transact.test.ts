@@ -108,18 +108,25 @@ test("fails without another run if its lock is lost, even if it only reads", asy
   expect(run).toHaveBeenCalledTimes(2);
 });
 
-test("does not remove the expiry of a key that it has read, unless the write says so", async () => {
-  await using server = await startTestServer();
-  const { client } = server;
-  await client.keys.set("/a", "1", { ttl: 60 });
-  const rewrite = (options: { ttl?: null }): Promise<unknown> =>
-    client.transact(async (txn) => txn.set("a", `${(await txn.find("/a"))?.value}1`, options));
+test.for(["ttl", "lease"])(
+  "removes the %s of a key that it has read only if the write says so",
+  async (kind) => {
+    await using server = await startTestServer();
+    const { client } = server;
+    await client.keys.set(
+      "/a",
+      "1",
+      kind === "ttl" ? { ttl: 60 } : { lease: await client.lease({ ttl: 60 }) },
+    );
+    const rewrite = (options: { ttl?: null }): Promise<unknown> =>
+      client.transact(async (txn) => txn.set("a", `${(await txn.find("/a"))?.value}1`, options));
 
-  await expect(rewrite({})).rejects.toMatchObject({ code: "E_HAS_EXPIRY" });
-  await rewrite({ ttl: null });
+    await expect(rewrite({})).rejects.toMatchObject({ code: "E_HAS_EXPIRY" });
+    await rewrite({ ttl: null });
 
-  expect((await client.keys.get("/a")).node).toMatchObject({ value: "11", ttl: null });
-});
+    expect((await client.keys.get("/a")).node).toMatchObject({ value: "11", ttl: null });
+  },
+);
 
 function readOwnWrite(txn: Transaction): Promise<unknown> {
   txn.delete("/d", { recursive: true });
@@ -138,6 +145,22 @@ test("rejects what it cannot check or would not send", async () => {
   const escaped = await client.transact((txn) => txn);
   expect(() => escaped.set("/b", "")).toThrow("already returned");
   expect(await client.keys.find("/b")).toBeNull();
+});
+
+test("a view writes a typed key at that key's own path, and only if the key's view is inside it", async () => {
+  await using server = await startTestServer();
+  const views = ["/a", "/ab", "/a/b", "/a/bc", "/b"];
+
+  for (const outer of views) {
+    for (const inner of views) {
+      const typed = new TypedKey(server.client.at(inner), "/key", z.string());
+      const writing = server.client.at(outer).transact((txn) => void txn.set(typed, outer));
+      const code = await writing.catch((error: { code: string }) => error.code);
+      const isInside = inner === outer || inner.startsWith(`${outer}/`);
+      const isWritten = (await typed.find())?.value === outer;
+      expect([code, isWritten]).toEqual(isInside ? [undefined, true] : ["E_CONFIG", false]);
+    }
+  }
 });
 
 test("reads, writes and deletes the typed keys of a client below its prefix", async () => {

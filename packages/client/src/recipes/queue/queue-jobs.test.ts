@@ -1,10 +1,12 @@
 // Tests schemas, delays, attempts, dead letters and transactions of a queue on a real server, whose clock the tests advance.
 
-import { describe, expect, onTestFinished, test } from "vitest";
+import * as fc from "fast-check";
+import { describe, expect, onTestFinished, test, vi } from "vitest";
 import * as z from "zod/mini";
 import { Client, Queue, lock, type QueueItem, type QueueOptions } from "../../index.ts";
 import { collect } from "../../../test/support/scripted-server.ts";
 import { startTestServer } from "../../testing/index.ts";
+import { ttlOf } from "./queue-layout.ts";
 
 const Job = z.object({ to: z.string() });
 const TTL = 600;
@@ -103,6 +105,58 @@ describe("attempts", () => {
     expect((await client.txn().complete(current).commit()).ok).toBe(true);
   });
 
+  test.for(["claim", "item"])(
+    "a consumer whose %s is gone changes nothing, however it ends",
+    async (part) => {
+      const { client, open, files, claims } = await start();
+      const endings: ((item: QueueItem) => Promise<unknown>)[] = [
+        (item) => client.txn().set("/q/effect", "").complete(item).commit(),
+        (item) =>
+          expect(item.commit(client.txn().set("/q/effect", ""))).rejects.toMatchObject({ code: "E_LOST" }),
+        (item) => item.fail(new Error("late")),
+      ];
+
+      for (const end of endings) {
+        await open().put("job");
+        await using stale = await open({ attempts: 1 }).take();
+        await client.keys.delete((await files(`/q/${part}s`))[0]!.key);
+        const successor = part === "claim" ? await open().take() : null;
+        const stored = async () => (await files()).filter(({ ttl }) => ttl === null);
+        const before = await stored();
+
+        await end(stale);
+
+        expect(await stored()).toEqual(before);
+        if (successor !== null) expect(await claims()).toHaveLength(1);
+        await successor?.done();
+      }
+    },
+  );
+
+  test.for([0, 1, 2])("a take that is cancelled after %i deliveries uses no attempt", async (deliveries) => {
+    const { client, open, claims } = await start();
+    await open().put("job");
+    for (let n = 0; n < deliveries; n++) await (await open().take()).close();
+    const stop = new AbortController();
+    const newTxn = client.txn.bind(client);
+    const spy = vi.spyOn(client, "txn").mockImplementation(() => {
+      const txn = newTxn();
+      const commit = txn.commit.bind(txn);
+      txn.commit = async (options) => {
+        const result = await commit(options);
+        if (result.writes.some(({ key }) => key.startsWith("/q/claims/"))) stop.abort(new Error("stop"));
+        return result;
+      };
+      return txn;
+    });
+
+    await expect(open().take({ signal: stop.signal })).rejects.toThrow("stop");
+
+    spy.mockRestore();
+    await using item = await open().take();
+    expect([item.attempt, (await claims()).length]).toEqual([deliveries + 1, 1]);
+  });
+
   test("a late done, or a consumer that does not count attempts, leaves no counter", async () => {
     const { client, open, files, claims } = await start();
     const queue = open();
@@ -152,6 +206,34 @@ test("jobs that fail the schema are rejected by put, or become dead letters", as
   const texts: string[] = [];
   for await (const letter of queue.deadLetters()) if (await letter.remove()) texts.push(letter.text);
   expect([texts, await files()]).toEqual([invalid, []]);
+});
+
+test("an iteration yields each dead letter once, even if its requeued job fails again", async () => {
+  const { client, open } = await start();
+  const queue = open({ attempts: 1 });
+  const jobs = Array.from({ length: 65 }, (_, n) => String(n));
+  const failNext = async (): Promise<void> => (await queue.take()).fail(new Error("failed"));
+  await jobs.reduce((txn, job) => txn.enqueue(queue, job), client.txn()).commit();
+  for (const _ of jobs) await failNext();
+
+  const texts: string[] = [];
+  for await (const letter of queue.deadLetters()) {
+    if (texts.push(letter.text) > 1) continue;
+    await letter.requeue();
+    await failNext();
+  }
+
+  expect(texts).toEqual(jobs);
+});
+
+test("a wait is never shortened, and is extended by less than a second", async () => {
+  await fc.assert(
+    fc.property(fc.integer({ min: 1, max: 100_000_000 }), (waitMs) => {
+      const extraMs = ttlOf(waitMs) * 1_000 - waitMs;
+      expect(extraMs).toBeGreaterThanOrEqual(0);
+      expect(extraMs).toBeLessThan(1_000);
+    }),
+  );
 });
 
 test("a delayed job is delivered once the server's clock has passed its delay", async () => {
