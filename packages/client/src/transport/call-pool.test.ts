@@ -12,7 +12,7 @@ const BODY = new TextEncoder().encode(
 const header = (name: string): string | null => (name === "x-etcd-index" ? "7" : null);
 
 /** A client of a server without write IDs, which responds to a path after `delayMsOf` it. */
-function connect(delayMsOf: (path: string) => number) {
+function connect(delayMsOf: (path: string) => number, rounds?: number) {
   const time = new SimulatedTime();
   const paths: string[] = [];
   const inflight = { now: 0, most: 0 };
@@ -25,7 +25,7 @@ function connect(delayMsOf: (path: string) => number) {
     },
     close: () => Promise.resolve(),
   };
-  const client = new Client({ transport, clock: time, timeoutMs: 1_000 });
+  const client = new Client({ transport, clock: time, timeoutMs: 1_000, rounds });
   const saturate = (): Promise<unknown> =>
     Promise.allSettled(Array.from({ length: POOL_SIZE }, () => client.keys.get("/hung", { timeoutMs: 0 })));
   return { client, time, paths, inflight, saturate };
@@ -58,13 +58,13 @@ test("a write that finds no slot during an outage fails without an unknown outco
   await client.close();
 });
 
-test("calls that time out do not keep the queue waiting", async () => {
-  const { client, time, paths } = connect(() => HUNG_MS);
+test.for([1, 2, 3])("calls that time out in %i rounds do not keep the queue waiting", async (rounds) => {
+  const { client, time, paths } = connect(() => HUNG_MS, rounds);
   const calls = Array.from({ length: 10 * POOL_SIZE }, (_, n) => client.keys.get(`/${n}`));
 
   await time.run(Promise.allSettled(calls));
 
-  expect(new Set(paths).size).toBeLessThanOrEqual(2 * POOL_SIZE);
+  expect(new Set(paths).size).toBeLessThanOrEqual((1 + Math.floor(3 / rounds)) * POOL_SIZE);
 });
 
 test("heartbeats and watches do not wait for a slot", async () => {
