@@ -46,9 +46,9 @@ const SCENARIOS = {
   },
   async "work-queue.mjs"(start, kvctl) {
     const worker = start();
-    await start("nobody", "ann@example.org").exits();
+    await start("no-address", "ann@example.org").exits();
     await Promise.all([
-      worker.prints(/attempt 2 failed: .*nobody/, "stderr"),
+      worker.prints(/attempt 2 failed: .*no-address/, "stderr"),
       worker.prints(/sent mail to ann/),
     ]);
     await worker.stop();
