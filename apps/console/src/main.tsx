@@ -16,7 +16,7 @@ import { startClock } from "./parts/now.ts";
 import { applyPreferences } from "./parts/preferences.ts";
 import { copyExactly } from "./parts/whitespace.ts";
 import { route, watchRoute } from "./route.ts";
-import { onOutdated } from "./session/api.ts";
+import { onOutdated } from "./session/transport.ts";
 import { identify, watchPermissions } from "./session/login.tsx";
 import { isOutdated, me, type Me } from "./session/me.ts";
 

@@ -1,6 +1,6 @@
 // The Trusted Types policy (`trusted-types kv`), which allows only the worker's script URL.
 
-import { urlOf } from "./session/api.ts";
+import { urlOf } from "./session/transport.ts";
 
 interface TrustedTypes {
   createPolicy(

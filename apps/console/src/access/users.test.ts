@@ -21,6 +21,8 @@ function recordChanges(): string[] {
   vi.stubGlobal("location", { href: "http://127.0.0.1:1/ui/" });
   vi.stubGlobal("fetch", async (url: string, { method }: { method: string }) => {
     if (method !== "GET") changes.push(url.replace(/.*\/v2\/auth\//, ""));
+    if (url.endsWith("/guest"))
+      return Response.json({ role: "guest", permissions: { kv: { read: [], write: [] } } });
     return Response.json({ enabled: false, users: [{ user: "ann", roles: [{ role: "ops" }] }], roles: null });
   });
   return changes;

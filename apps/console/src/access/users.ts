@@ -3,7 +3,7 @@
 
 import { signal } from "@preact/signals";
 import { offerUndo } from "../parts/notice.ts";
-import { ApiError, request, requestJson } from "../session/api.ts";
+import { client, ConsoleError, requestJson } from "../session/api.ts";
 
 /** A role and the key patterns that it can read and write. */
 export interface Role {
@@ -52,7 +52,6 @@ export function lossWith(role: string, { isEnabled, users }: Access): string {
 /** The current users and roles, or null before the first read. */
 export const access = signal<Access | null>(null);
 
-/** @throws {ApiError} */
 export async function readAccess(): Promise<void> {
   const [{ enabled }, { users }, { roles }] = await Promise.all([
     requestJson<{ enabled: boolean }>("/v2/auth/enable"),
@@ -82,41 +81,35 @@ function rangeText({ key, rangeEnd }: { readonly key: string; readonly rangeEnd:
   return to === "" ? from : `[${from}, ${to === "\\x00" ? "<open ended>" : to})`;
 }
 
-async function change(method: "PUT" | "DELETE", path: string, json?: object): Promise<void> {
-  await request(`/v2/auth/${path}`, json === undefined ? { method } : { method, json });
+async function change(path: string, json: object): Promise<void> {
+  await requestJson(`/v2/auth/${path}`, { method: "PUT", json });
   await readAccess();
 }
 
-const userPath = (name: string): string => `users/${componentOf(name)}`;
-const rolePath = (name: string): string => `roles/${componentOf(name)}`;
+const userPath = (name: string): string => `users/${encodeURIComponent(checkName(name))}`;
+const rolePath = (name: string): string => `roles/${encodeURIComponent(checkName(name))}`;
 
-/** @throws {ApiError} if the URL would stand for another name, as `web/` does for `web`. */
-function componentOf(name: string): string {
+/** @throws if the URL would stand for another name, as `web/` does for `web`. */
+function checkName(name: string): string {
   if (/\/|^\.\.?$/.test(name))
-    throw new ApiError(400, 0, "Use etcdctl 3 for a name that has a slash or is . or ..");
-  return encodeURIComponent(name);
+    throw new ConsoleError("Use etcdctl 3 for a name that has a slash or is . or ..");
+  return name;
 }
 
 /** Enables or disables auth, which may change the current user's permissions. */
 export async function enableAccess(isEnabled: boolean): Promise<void> {
-  // Without a guest role, feature level 0 would create one with full access.
-  if (isEnabled) await putEmptyRole("guest").catch(ignoreConflict);
-  await request("/v2/auth/enable", { method: isEnabled ? "PUT" : "DELETE" });
+  await (isEnabled ? client().auth.enable() : client().auth.disable());
 }
 
-function ignoreConflict(error: unknown): void {
-  if (!(error instanceof ApiError && error.status === 409)) throw error;
-}
-
-/** @throws {ApiError} if the name could never log in, or if the user exists, because the same request would change that user's password. */
+/** @throws if the name could never log in, or if the user exists, because the same request would change that user's password. */
 export async function createUser(name: string, password: string): Promise<void> {
   // Basic authentication ends the name at its first colon.
   if (name === "" || name.includes(":"))
-    throw new ApiError(400, 0, "A user name must not be empty or contain a colon.");
+    throw new ConsoleError("A user name must not be empty or contain a colon.");
   await readAccess();
   if (access.value?.users.some((user) => user.name === name) === true)
-    throw new ApiError(409, 0, "A user with this name already exists.");
-  await change("PUT", userPath(name), { user: name, password });
+    throw new ConsoleError("A user with this name already exists.");
+  await change(userPath(name), { user: name, password });
 }
 
 /**
@@ -124,19 +117,20 @@ export async function createUser(name: string, password: string): Promise<void> 
  * with the old one.
  */
 export async function setPassword(name: string, password: string): Promise<void> {
-  await request(`/v2/auth/${userPath(name)}`, { method: "PUT", json: { user: name, password } });
+  await client().auth.setPassword(checkName(name), password);
 }
 
-export function deleteUser(name: string): Promise<void> {
-  return change("DELETE", userPath(name));
+export async function deleteUser(name: string): Promise<void> {
+  await client().auth.removeUser(checkName(name));
+  await readAccess();
 }
 
 export async function grantRole(user: string, role: string): Promise<void> {
-  await change("PUT", userPath(user), { user, grant: [role] });
+  await change(userPath(user), { user, grant: [role] });
 }
 
 export async function revokeRole(user: string, role: string): Promise<void> {
-  await change("PUT", userPath(user), { user, revoke: [role] });
+  await change(userPath(user), { user, revoke: [role] });
   const message = `Revoked role ${role} from ${user}.`;
   offerUndo(message, message, () => grantRole(user, role));
 }
@@ -145,16 +139,16 @@ export async function revokeRole(user: string, role: string): Promise<void> {
 export async function createRole(name: string): Promise<void> {
   await putEmptyRole(name);
   for (const user of access.value?.users ?? [])
-    if (user.roles.includes(name))
-      await change("PUT", userPath(user.name), { user: user.name, revoke: [name] });
+    if (user.roles.includes(name)) await change(userPath(user.name), { user: user.name, revoke: [name] });
 }
 
 function putEmptyRole(name: string): Promise<void> {
-  return change("PUT", rolePath(name), { role: name, permissions: { kv: { read: [], write: [] } } });
+  return change(rolePath(name), { role: name, permissions: { kv: { read: [], write: [] } } });
 }
 
-export function deleteRole(name: string): Promise<void> {
-  return change("DELETE", rolePath(name));
+export async function deleteRole(name: string): Promise<void> {
+  await client().auth.removeRole(checkName(name));
+  await readAccess();
 }
 
 /**
@@ -171,13 +165,13 @@ export function grantPattern(role: Role, permission: Permission, pattern: string
 export async function revokePattern(role: Role, permission: Permission, pattern: string): Promise<void> {
   const { name } = role;
   const patterns = withDirectory(permission, pattern).filter((one) => role[permission].includes(one));
-  await change("PUT", rolePath(name), { role: name, revoke: { kv: { [permission]: patterns } } });
+  await change(rolePath(name), { role: name, revoke: { kv: { [permission]: patterns } } });
   const message = `Revoked ${permission} permission on ${patterns.join(" and ")} from ${name}.`;
   offerUndo(message, message, () => grantPatterns(name, permission, patterns));
 }
 
 function grantPatterns(role: string, permission: Permission, patterns: readonly string[]): Promise<void> {
-  return change("PUT", rolePath(role), { role, grant: { kv: { [permission]: patterns } } });
+  return change(rolePath(role), { role, grant: { kv: { [permission]: patterns } } });
 }
 
 function withDirectory(permission: Permission, pattern: string): readonly string[] {

@@ -11,10 +11,9 @@ import { FormDialog } from "../parts/form-dialog.tsx";
 import { count } from "../parts/format.ts";
 import { Problem } from "../parts/problem.tsx";
 import { visibleKey } from "../parts/whitespace.ts";
-import { ApiError, Code } from "../session/api.ts";
+import { Code, isCode, messageOf } from "../session/api.ts";
 import { mayWrite } from "../session/me.ts";
 import type { Change } from "./feed.ts";
-import { messageOf } from "./history.ts";
 import { Patch } from "./patch.tsx";
 import {
   isAppendedItem,
@@ -22,6 +21,7 @@ import {
   obstacleTo,
   obstacleToMove,
   restore,
+  ConflictError,
   stepsOf,
   versionOf,
   warningOf,
@@ -30,7 +30,7 @@ import {
 } from "./revert.ts";
 import { obstacleToWhole, readTransaction, type Transaction } from "./transaction.ts";
 
-const CONFLICTS: ReadonlySet<number> = new Set([Code.CompareFailed, Code.NotFound, Code.Exists]);
+const CONFLICTS = [Code.CompareFailed, Code.KeyNotFound, Code.KeyExists];
 
 /** A transaction and the current nodes of its keys. They are not kept up to date, because a restore is conditional on them. */
 interface Loaded extends Transaction {
@@ -60,7 +60,7 @@ export function ChangeDialog({ change, onClose }: { readonly change: Change; rea
         nodes: mayWrite(change.key) ? (await readNodes(keys, signal)).nodes : [],
       };
     } catch (error) {
-      problem.value = messageOf(error);
+      if (!signal.aborted) problem.value = messageOf(error);
     }
   };
   useEffect(() => {
@@ -78,10 +78,9 @@ export function ChangeDialog({ change, onClose }: { readonly change: Change; rea
       if (offer !== null) await restore(offer.steps, gone);
       return null;
     } catch (error) {
-      if (!(error instanceof ApiError)) throw error;
-      if (error.code === Code.TooLarge)
-        return `${error.message}. Nothing was written. Use kvctl undo --change ${change.index}.`;
-      if (!CONFLICTS.has(error.code)) return describeError(error);
+      if (isCode(error, Code.LimitExceeded))
+        return `${messageOf(error)} Nothing was written. Use kvctl undo --change ${change.index}.`;
+      if (!(error instanceof ConflictError || isCode(error, ...CONFLICTS))) return describeError(error);
       chosenSide.value = offer?.side ?? null;
       await load(gone);
       return "A key has changed since this dialog read it. Nothing was written. Check the current version above.";

@@ -1,20 +1,19 @@
 // Reads the changes of a key or directory as far back as the server retains them, and continues with live ones.
 
+import type { ChangeGroup } from "@kv/client";
 import { useSignal } from "@preact/signals";
 import { useEffect } from "preact/hooks";
 import { listen, streamState } from "../live/live.ts";
 import type { KeyEvent } from "../live/messages.ts";
 import { watchedDirectories } from "../live/patterns.ts";
-import { watch, type WatchMessage } from "../live/watch.ts";
-import { ApiError, requestJson } from "../session/api.ts";
+import { client, messageOf, requestJson } from "../session/api.ts";
 import { me, type Me } from "../session/me.ts";
+import { eventOf } from "../session/wire.ts";
 import { RecentChanges, type Grouping, type Row } from "./recent.ts";
 
 /** The server reads only forwards. A read covers this many indexes, and is widened until it finds enough rows. */
 const FIRST_SPAN = 2_000;
 const SPAN_FACTOR = 16;
-
-const INTERRUPTED = "The response was interrupted.";
 
 /** Indexes within the history whose changes the server has lost. */
 export interface Gap {
@@ -71,7 +70,9 @@ export function useHistory(key: string, grouping: Grouping, limit: number): Hist
     update({ isLoading: true });
     readPast(key, newRows, loading.signal).then(
       (past) => follow(past, null),
-      (error: unknown) => follow({ rows: newRows(), through: 0, startIndex: 1, gaps: [] }, messageOf(error)),
+      (error: unknown) =>
+        loading.signal.aborted ||
+        follow({ rows: newRows(), through: 0, startIndex: 1, gaps: [] }, messageOf(error)),
     );
     return () => loading.abort();
   }, [key, grouping, limit, reloads.value]);
@@ -97,14 +98,15 @@ export async function readPast(
     const from = Math.max(1, index - span);
     const rows = newRows();
     const gaps: Gap[] = [];
-    let through = 0;
-    for await (const message of watchReadable(key, from, signal)) {
+    let through = index;
+    for await (const message of readReadable(key, from, index, signal)) {
       if (message.type === "gap") {
         const adjacent = gaps.at(-1)?.through === message.from - 1 ? gaps.pop() : undefined;
-        gaps.push({ from: adjacent?.from ?? message.from, through: message.index });
+        gaps.push({ from: adjacent?.from ?? message.from, through: message.through });
       }
-      if (message.type === "changes") rows.add(message.events, null);
-      through = message.index;
+      if (message.type !== "changes") continue;
+      rows.add(message.events.map(eventOf), null);
+      through = Math.max(through, message.index);
       if (message.index >= index) break;
     }
     const start = gaps[0]?.from === 1 ? gaps.shift() : undefined;
@@ -114,14 +116,15 @@ export async function readPast(
   }
 }
 
-/** Watches the readable directories at or under `key`. Without any, the user may still read the key itself. */
-function watchReadable(key: string, from: number, signal: AbortSignal): AsyncGenerator<WatchMessage> {
+/** Reads the readable directories at or under `key`. Without any, the user may still read the key itself. */
+function readReadable(
+  key: string,
+  from: number,
+  through: number,
+  signal: AbortSignal,
+): AsyncIterable<ChangeGroup> {
   const directories = watchedDirectories(me.value?.read ?? [], key);
   const recursive = directories.length > 0;
-  return watch(recursive ? directories : [key], { from, recursive, signal });
-}
-
-/** Describes a failed read. A stream that breaks throws the browser's own error. */
-export function messageOf(error: unknown): string {
-  return error instanceof ApiError ? error.message : INTERRUPTED;
+  const keys = (recursive ? directories : [key]).map((one) => `${one}/`);
+  return client().changesThrough(keys, through, { from, recursive, hidden: false, signal });
 }

@@ -1,6 +1,7 @@
 // Restores the versions from before or after a change, if its keys are still as the user saw them. One key is written
 // like in the editor, which needs no feature level and offers an undo. Several keys are written in one transaction.
 
+import { field } from "@kv/client/internal";
 import { undoObstacle, type Lifetime, type UndoObstacle } from "../../../kvctl/src/history/undo-cases.ts";
 import { isOwned, isQueueItem, NOT_RESTORED } from "../holders/ownership.ts";
 import { isRemoval } from "../keys/names.ts";
@@ -9,8 +10,8 @@ import { createValue, deleteValue, replaceValue, whileSame } from "../keys/write
 import type { EventNode, KeyEvent } from "../live/messages.ts";
 import { count } from "../parts/format.ts";
 import { notify } from "../parts/notice.ts";
-import { ApiError, Code, requestJson } from "../session/api.ts";
-import { keyField, valueField } from "../session/wire.ts";
+import { ConsoleError, requestJson } from "../session/api.ts";
+import { valueField } from "../session/wire.ts";
 import { isValuePath } from "./moves.ts";
 
 const TXN_BODY_MAX_BYTES = 1_048_576;
@@ -111,10 +112,13 @@ export function warningOf(step: Step): string | null {
     : null;
 }
 
+/** A key has changed since the user saw it. */
+export class ConflictError extends Error {}
+
 /**
  * Applies all steps or none. Nothing is written once `gone` is aborted.
  *
- * @throws {ApiError} with code 101 if a key differs from its step's `current`
+ * @throws {ConflictError} if a key differs from its step's `current`
  */
 export async function restore(shown: readonly Step[], gone: AbortSignal): Promise<void> {
   // Compare the content rather than the index, which a TTL refresh also changes.
@@ -124,10 +128,9 @@ export async function restore(shown: readonly Step[], gone: AbortSignal): Promis
   );
   if (gone.aborted) return;
   const steps = shown.map((step) => ({ ...step, current: nodes.find(({ key }) => key === step.key) }));
-  if (steps.some(({ current }, at) => !isSameState(current, shown[at]?.current)))
-    throw new ApiError(0, Code.CompareFailed, "A key has changed.");
+  if (steps.some(({ current }, at) => !isSameState(current, shown[at]?.current))) throw new ConflictError();
   const obstacle = obstacleTo(steps, Date.now());
-  if (obstacle !== null) throw new ApiError(0, 0, obstacle);
+  if (obstacle !== null) throw new ConsoleError(obstacle);
   if (steps.length === 1 && steps[0] !== undefined) return restoreKey(steps[0]);
   await requestJson("/kv/txn", { method: "POST", json: txnOf(steps) });
   notify(`Restored ${count(steps.filter(isNeeded).length, "key")}.`);
@@ -142,17 +145,17 @@ async function restoreKey({ key, current, target }: Step): Promise<void> {
 
 function txnOf(steps: readonly Step[]): object {
   const checks = steps.map(({ key, current }) => ({
-    ...keyField(key),
+    ...field("key", key),
     ...(current === undefined ? { exists: false } : { modifiedIndex: current.modifiedIndex }),
   }));
   const writes = steps.filter(isNeeded).map(({ key, current, target }) => {
-    if (target === undefined) return { op: "delete", ...keyField(key) };
+    if (target === undefined) return { op: "delete", ...field("key", key) };
     const { value = "", valueBase64 } = target;
     const expiry = restoredExpiry(target, current === undefined ? null : valueOf(current));
     const content = valueBase64 === undefined ? valueField(value) : { valueBase64 };
     return {
       op: "set",
-      ...keyField(key),
+      ...field("key", key),
       ...content,
       ...(typeof expiry === "number" ? { ttl: expiry } : expiry),
     };

@@ -2,9 +2,9 @@
 
 import type { KeyEvent } from "../live/messages.ts";
 import { watchedDirectories } from "../live/patterns.ts";
-import { watch } from "../live/watch.ts";
-import { ApiError, requestJson } from "../session/api.ts";
+import { client, ConsoleError, requestJson } from "../session/api.ts";
 import { mayWrite, me } from "../session/me.ts";
+import { eventOf } from "../session/wire.ts";
 import type { Change } from "./feed.ts";
 
 /** The server's limit on the checks, the reads and the writes of a transaction. */
@@ -27,7 +27,7 @@ interface Group {
   readonly emptied?: readonly number[];
 }
 
-/** @throws {ApiError} also if the values of the change are lost. */
+/** @throws also if the values of the change are lost. */
 export async function readTransaction(change: Change, signal: AbortSignal): Promise<Transaction> {
   const { key, index } = change;
   const isListed = ({ node }: KeyEvent): boolean => node.key === key && node.modifiedIndex === index;
@@ -41,9 +41,7 @@ export async function readTransaction(change: Change, signal: AbortSignal): Prom
     change.event ??
     (await readGroup([key], false, { from: index, through: index }, signal)).find(isListed);
   if (event === undefined)
-    throw new ApiError(
-      0,
-      0,
+    throw new ConsoleError(
       "The server no longer has the values of this change, so it cannot be shown or reverted.",
     );
   return { event, events: events.includes(event) ? events : [event], size: group?.size ?? null };
@@ -66,12 +64,15 @@ async function readGroup(
   { from, through, emptied = [] }: Omit<Group, "size">,
   signal: AbortSignal,
 ): Promise<readonly KeyEvent[]> {
-  for await (const message of watch(keys, { from, recursive, signal })) {
-    if (message.type === "changes")
-      return message.events.filter(
-        ({ node }) => node.modifiedIndex <= through && !emptied.includes(node.modifiedIndex),
-      );
-    if (message.type === "gap" || message.index >= through) break;
+  for await (const group of client().changesThrough(
+    keys.map((key) => `${key}/`),
+    through,
+    { from, recursive, hidden: false, signal },
+  )) {
+    if (group.type === "gap") break;
+    return group.events
+      .map(eventOf)
+      .filter(({ node }) => node.modifiedIndex <= through && !emptied.includes(node.modifiedIndex));
   }
   return [];
 }

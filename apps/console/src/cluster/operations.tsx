@@ -6,7 +6,7 @@ import { Button } from "../parts/button.tsx";
 import { download } from "../parts/files.ts";
 import { FormDialog } from "../parts/form-dialog.tsx";
 import { notify, notifyProblem } from "../parts/notice.ts";
-import { readBytes, request } from "../session/api.ts";
+import { client, requestJson } from "../session/api.ts";
 import { me } from "../session/me.ts";
 import { memberName, type ClusterView, type MemberView } from "./view.ts";
 
@@ -25,7 +25,7 @@ export function TransferButton({
   if (me.value?.isRoot !== true || me.value.isReadOnly || leader?.status == null || !isEligible) return null;
   const isOnLeader = leader.id === view.answeredBy;
   const transfer = async (): Promise<void> => {
-    await request("/kv/leader", { method: "POST", json: { id: member.id } });
+    await requestJson("/kv/leader", { method: "POST", json: { id: member.id } });
     notify(`${memberName(member)} is now the leader.`);
   };
   return (
@@ -61,9 +61,14 @@ export function BackupButton({ view }: { readonly view: ClusterView }) {
   const isStale = view.leader === null;
   const backUp = async (): Promise<void> => {
     // A manual download must not silence the alert for a broken backup schedule.
-    const response = await request(`/kv/backup?record=false&stale=${isStale}`);
-    const name = /filename="(.+)"/.exec(response.headers.get("Content-Disposition") ?? "")?.[1];
-    download(name ?? "kv.backup", await readBytes(response));
+    const path = `/kv/backup?record=false&stale=${isStale}`;
+    let disposition = "";
+    const chunks = await Array.fromAsync(
+      client().download(path, {
+        onOpen: ({ response }) => (disposition = response.header("content-disposition") ?? ""),
+      }),
+    );
+    download(/filename="(.+)"/.exec(disposition)?.[1] ?? "kv.backup", chunks);
   };
   const onClick = async (): Promise<void> => {
     isBusy.value = true;

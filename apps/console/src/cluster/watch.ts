@@ -2,7 +2,7 @@
 
 import { signal } from "@preact/signals";
 import { route } from "../route.ts";
-import { ApiError, requestJson } from "../session/api.ts";
+import { messageOf, requestJson } from "../session/api.ts";
 import { me } from "../session/me.ts";
 import { maximumLag, memberName, type ClusterView } from "./view.ts";
 
@@ -46,8 +46,7 @@ export function watchCluster(): void {
       add(await requestJson("/ui/api/cluster", { timeoutMs: RESPONSE_TIMEOUT_MS }));
       clusterProblem.value = null;
     } catch (error) {
-      if (!(error instanceof ApiError)) throw error;
-      clusterProblem.value = error.message;
+      clusterProblem.value = messageOf(error);
     } finally {
       isPolling = false;
     }

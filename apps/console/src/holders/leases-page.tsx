@@ -1,5 +1,6 @@
 // The Leases page, for root: each lease's owner, remaining time and keys, and its revocation.
 
+import { bytesToText } from "@kv/shared/byte-strings";
 import { useSignal } from "@preact/signals";
 import { describeError, problemOf } from "../keys/writes.ts";
 import { Button } from "../parts/button.tsx";
@@ -10,9 +11,8 @@ import { usePoll } from "../parts/poll.ts";
 import { Problem } from "../parts/problem.tsx";
 import { Pager, Table } from "../parts/table.tsx";
 import { linkTo } from "../route.ts";
-import { Code, request } from "../session/api.ts";
+import { Code, isCode, messageOf, requestJson } from "../session/api.ts";
 import { me } from "../session/me.ts";
-import { keyFromBase64 } from "../session/wire.ts";
 import { Remaining, TitleBar, useSelection } from "./listing.tsx";
 import { visible, visibleKey } from "../parts/whitespace.ts";
 
@@ -43,10 +43,10 @@ export function LeasesPage() {
   return (
     <main class="page">
       <TitleBar title="Leases" summary={data && count(data.total, "lease")} selection={selection} />
-      {error?.code === Code.LevelTooLow ? (
-        <p class="note">Leases are off. {error.message}.</p>
+      {isCode(error, Code.FeatureLevelTooLow) ? (
+        <p class="note">Leases are off. {messageOf(error)}</p>
       ) : (
-        <Problem text={error && `Failed to read the leases: ${error.message}`} />
+        <Problem text={error && `Failed to read the leases: ${messageOf(error)}`} />
       )}
       {data?.total === 0 && (
         <p class="note">{text === "" ? "There are no leases." : "Nothing matches the filter."}</p>
@@ -108,9 +108,14 @@ function LeaseDialog(props: {
 }) {
   const { id, isRevoking, onRevoked, onClose } = props;
   const { data, error } = usePoll<{ keys: string[]; keysBase64?: string[] }>(`/kv/leases/${id}?stale=true`);
-  const keys = data && [...data.keys, ...(data.keysBase64 ?? []).map(keyFromBase64)].toSorted();
+  const keys =
+    data &&
+    [
+      ...data.keys,
+      ...(data.keysBase64 ?? []).map((key) => bytesToText(Uint8Array.fromBase64(key))),
+    ].toSorted();
   const revoke = async (): Promise<void> => {
-    await request(`/kv/leases/${id}`, { method: "DELETE" });
+    await requestJson(`/kv/leases/${id}`, { method: "DELETE" });
     notify(`Revoked lease ${id}.`);
     onRevoked();
   };
@@ -125,7 +130,7 @@ function LeaseDialog(props: {
     >
       <Problem
         text={
-          error && (error.code === Code.LeaseNotFound ? "The lease no longer exists." : describeError(error))
+          error && (isCode(error, Code.LeaseNotFound) ? "The lease no longer exists." : describeError(error))
         }
       />
       {isRevoking && keys !== null && (

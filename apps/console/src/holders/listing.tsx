@@ -9,6 +9,7 @@ import { now } from "../parts/now.ts";
 import { usePoll, type Polled } from "../parts/poll.ts";
 import { Problem } from "../parts/problem.tsx";
 import { goTo, route } from "../route.ts";
+import { messageOf } from "../session/api.ts";
 import { me } from "../session/me.ts";
 
 /** A key that a client keeps alive. */
@@ -120,7 +121,7 @@ export function ListingHeader(props: {
           </label>
         </form>
       </TitleBar>
-      <Problem text={listing.error && `Failed to read this directory: ${listing.error.message}`} />
+      <Problem text={listing.error && `Failed to read this directory: ${messageOf(listing.error)}`} />
       {listing.data !== null && listing.data.tooLongCount > 0 && (
         <p class="warning">
           This page omits {count(listing.data.tooLongCount, "key")} of over 1,000 characters.

@@ -11,7 +11,7 @@ import { FormDialog } from "../parts/form-dialog.tsx";
 import { count } from "../parts/format.ts";
 import { Pager, Table } from "../parts/table.tsx";
 import { linkTo } from "../route.ts";
-import { ApiError, Code } from "../session/api.ts";
+import { ConsoleError } from "../session/api.ts";
 import { mayWrite } from "../session/me.ts";
 import { ListingHeader, Remaining, useListing, type HeldKey } from "./listing.tsx";
 import { DELETION_EFFECTS, labelOf } from "./ownership.ts";
@@ -129,7 +129,8 @@ function Label({ held }: { readonly held: HeldKey }) {
 
 async function deleteKey({ key, value }: HeldKey, gone: AbortSignal): Promise<void> {
   const current = await readValue(key, new AbortController().signal);
-  if (current === null) throw new ApiError(0, Code.NotFound, "The key no longer exists.");
-  if (!current.text.startsWith(value)) throw new ApiError(0, Code.CompareFailed, "The key has changed.");
+  if (current === null) throw new ConsoleError("The key no longer exists.");
+  if (!current.text.startsWith(value))
+    throw new ConsoleError("Another client has changed this key. Nothing was written.");
   if (!gone.aborted) await deleteValue(current);
 }

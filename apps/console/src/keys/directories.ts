@@ -3,7 +3,7 @@
 import { signal } from "@preact/signals";
 import { readWithChanges, type ChangeListener } from "../live/live.ts";
 import type { KeyEvent } from "../live/messages.ts";
-import { ApiError, requestJson, Code } from "../session/api.ts";
+import { Code, isCode, messageOf, requestJson } from "../session/api.ts";
 import { me, readableForm } from "../session/me.ts";
 import { isRemoval, Names } from "./names.ts";
 import { encodeKey, isAtOrBelow, isHidden, nameOf, parentOf } from "./path.ts";
@@ -95,10 +95,9 @@ async function read(key: string): Promise<void> {
     else put(key, found);
   } catch (error) {
     if (reading.signal.aborted) return;
-    if (!(error instanceof ApiError)) throw error;
-    if (error.code === Code.NotFound) forgetDirectories(key);
+    if (isCode(error, Code.KeyNotFound)) forgetDirectories(key);
     // Keep the previous listing. A failed read does not mean that the directory changed.
-    else put(key, { ...before, problem: error.message, isLoading: false });
+    else put(key, { ...before, problem: messageOf(error), isLoading: false });
   } finally {
     if (reads.get(key) === reading) reads.delete(key);
   }

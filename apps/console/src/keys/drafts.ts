@@ -2,7 +2,7 @@
 // value.
 
 import { signal } from "@preact/signals";
-import { ApiError, Code } from "../session/api.ts";
+import { Code, ConsoleError, isCode } from "../session/api.ts";
 import type { Me } from "../session/me.ts";
 import { isJson, joinJson, oneLineOf, spreadJson, type OneLine } from "./json.ts";
 import { readValue, refresh } from "./shown.ts";
@@ -97,7 +97,7 @@ export function saveDraft(key: string): Promise<void> {
         replaceValue(now, textOf(draft), ttl === "keep" ? expiryOf(now) : ttl),
       );
     } catch (error) {
-      if (!(error instanceof ApiError && error.code === Code.CompareFailed)) throw error;
+      if (!isCode(error, Code.CompareFailed)) throw error;
       const now = await readValue(key, new AbortController().signal);
       if (now === null || !isSaved(draft, now)) throw error;
     }
@@ -119,7 +119,7 @@ export function createFromDraft(key: string): Promise<void> {
   return write(key, async (draft, ttl) => {
     const { expiresAtMs } = draft.base;
     if (ttl === "keep" && expiresAtMs !== null && expiresAtMs <= performance.now())
-      throw new ApiError(0, 0, "The original TTL has expired. Choose a new expiry.");
+      throw new ConsoleError("The original TTL has expired. Choose a new expiry.");
     await createValue(key, textOf(draft), ttl === "keep" ? expiryOf(draft.base) : ttl);
   });
 }

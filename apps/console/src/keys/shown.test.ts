@@ -41,7 +41,7 @@ test.each([
     if (!isAllowed(requested)) return Response.json({ errorCode: 110, message: "refused" }, { status: 401 });
     const names = requested.startsWith("/config/web") ? null : ["web"];
     if (listed !== undefined) return Response.json({ index: 1, names, beginnings: null });
-    return Response.json({ index: 1, reads: [set(requested, 1).node] });
+    return Response.json({ ok: true, index: 1, reads: [set(requested, 1).node], writes: [] });
   });
   me.value = { ...baseUser, read: [pattern] };
   openDirectory("/config");

@@ -3,7 +3,7 @@
 import { signal } from "@preact/signals";
 import { isWatched, readWithChanges, type ChangeListener } from "../live/live.ts";
 import type { KeyEvent } from "../live/messages.ts";
-import { ApiError, ignoreNotFound, requestJson, Code } from "../session/api.ts";
+import { Code, ignoreNotFound, isCode, messageOf, requestJson } from "../session/api.ts";
 import { readableForm } from "../session/me.ts";
 import {
   isKnownDirectory,
@@ -67,12 +67,11 @@ async function read(key: string): Promise<void> {
     shown.value = found.kind === "missing" ? { ...found, last } : found;
   } catch (error) {
     if (gone.aborted) return;
-    if (!(error instanceof ApiError)) throw error;
     shown.value = {
       kind: "problem",
       key,
-      message: error.message,
-      isDenied: error.code === Code.Unauthorized,
+      message: messageOf(error),
+      isDenied: isCode(error, Code.Unauthorized),
     };
   }
 }
@@ -101,7 +100,6 @@ async function isDirectory(key: string, gone: AbortSignal): Promise<boolean> {
 
 /**
  * Returns a key's current value, or null if it does not exist.
- * @throws {ApiError}
  */
 export async function readValue(key: string, gone: AbortSignal): Promise<StoredValue | null> {
   const { found, changes } = await readWithChanges(() => readNodes([key], gone), gone);

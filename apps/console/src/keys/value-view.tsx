@@ -65,7 +65,7 @@ export function ValueView({ value }: { readonly value: StoredValue }) {
             Copy value
           </Button>
         ) : (
-          <Button icon="down" onClick={() => download(nameOf(value.key), value.bytes ?? "")}>
+          <Button icon="down" onClick={() => download(nameOf(value.key), [value.bytes ?? ""])}>
             Download
           </Button>
         )}

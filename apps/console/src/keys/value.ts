@@ -1,8 +1,8 @@
 // Reads stored values and decodes them as editable text or as binary.
 
 import type { EventNode } from "../live/messages.ts";
-import { requestJson } from "../session/api.ts";
-import { fromBase64, fromWire, keyField, type WireNode } from "../session/wire.ts";
+import { client } from "../session/api.ts";
+import { fromClient } from "../session/wire.ts";
 import { isJson } from "./json.ts";
 
 /** A key and its value. */
@@ -34,19 +34,18 @@ type Content = Pick<StoredValue, "text" | "bytes">;
 /** Control characters, which a textarea would not preserve. */
 const CONTROLS = /[^\P{Cc}\t\n\r]/u;
 
-/** Reads up to 128 keys from this member, without waiting for a quorum. @throws {ApiError} */
+/** Reads up to 128 keys from this member, without waiting for a quorum. */
 export async function readNodes(keys: readonly string[], signal: AbortSignal): Promise<ReadResult> {
-  const { index, reads }: { index: number; reads: (WireNode | null)[] } = await requestJson(
-    "/kv/txn?stale=true",
-    { method: "POST", json: { reads: keys.map(keyField) }, signal },
-  );
-  return { index, nodes: reads.filter((node) => node !== null).map(fromWire) };
+  const txn = client().txn();
+  for (const key of keys) txn.get(key);
+  const { index, reads } = await txn.commit({ stale: true, signal });
+  return { index, nodes: reads.filter((node) => node !== null).map(fromClient) };
 }
 
 /** Decodes a node's value. */
 export function valueOf(node: EventNode): StoredValue {
   if (node.valueBase64 === undefined) return textValue(node, node.value ?? "");
-  const bytes = fromBase64(node.valueBase64);
+  const bytes = Uint8Array.fromBase64(node.valueBase64);
   return { ...textValue(node, ""), bytes, sizeBytes: bytes.length };
 }
 

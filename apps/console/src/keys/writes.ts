@@ -1,13 +1,12 @@
 // Key writes and their undo actions. Value writes are conditional, so the server rejects them if another
 // client wrote first.
 
+import { EtcdError, type DeleteOptions } from "@kv/client";
 import type { ComponentChildren } from "preact";
 import { NOT_RESTORED, ownershipOf } from "../holders/ownership.ts";
-import type { EventNode } from "../live/messages.ts";
-import { ApiError, request, requestJson, Code, type Form } from "../session/api.ts";
-import { keyField, valueField } from "../session/wire.ts";
+import { client, Code, ConsoleError, isCode, messageOf } from "../session/api.ts";
 import { offerUndo, notify } from "../parts/notice.ts";
-import { encodeKey, nameOf } from "./path.ts";
+import { nameOf } from "./path.ts";
 import { readValue } from "./shown.ts";
 import { expiryOf, isSameContent, type Expiry, type StoredValue } from "./value.ts";
 import { visible } from "../parts/whitespace.ts";
@@ -22,7 +21,7 @@ const ATTEMPTS = 5;
  * Runs the conditional write `act`, and retries with the current index and TTL as long as the key still holds
  * the content of `seen`.
  *
- * @throws {ApiError} with code 101 if the content changed.
+ * @throws {EtcdError} with code 101 if the content changed.
  */
 export async function whileSame<T>(seen: StoredValue, act: (now: StoredValue) => Promise<T>): Promise<T> {
   let base = seen;
@@ -30,8 +29,7 @@ export async function whileSame<T>(seen: StoredValue, act: (now: StoredValue) =>
     try {
       return await act(base);
     } catch (error) {
-      if (!(error instanceof ApiError && error.code === Code.CompareFailed) || attempt === ATTEMPTS)
-        throw error;
+      if (!isCode(error, Code.CompareFailed) || attempt === ATTEMPTS) throw error;
       const now = await readValue(seen.key, new AbortController().signal);
       if (now === null || !isSameContent(now, seen)) throw error;
       base = now;
@@ -42,7 +40,7 @@ export async function whileSame<T>(seen: StoredValue, act: (now: StoredValue) =>
 /**
  * Replaces a value if its index still matches `base`.
  *
- * @throws {ApiError} with code 101 if the key changed, or 100 if it was deleted.
+ * @throws {EtcdError} with code 101 if the key changed, or 100 if it was deleted.
  */
 export async function replaceValue(base: StoredValue, content: Content, expiry: Expiry): Promise<void> {
   const index = await write(base.key, content, expiry, base);
@@ -54,26 +52,26 @@ export async function replaceValue(base: StoredValue, content: Content, expiry: 
   );
 }
 
-/** @throws {ApiError} with code 105 if the key exists. */
+/** @throws {EtcdError} with code 105 if the key exists. */
 export async function createValue(key: string, content: Content, expiry: Expiry): Promise<void> {
   const index = await write(key, content, expiry, null);
-  offerUndo(report("Created", key), key, () => remove(key, { prevIndex: String(index) }));
+  offerUndo(report("Created", key), key, () => remove(key, { prevIndex: index }));
 }
 
-/** @throws {ApiError} with code 105 if the key exists. */
+/** @throws {EtcdError} with code 105 if the key exists. */
 export async function createDirectory(key: string, ttl: number | null): Promise<void> {
-  await put(key, { dir: "true", prevExist: "false", ...withTtl(ttl) });
+  await client().keys.mkdir(key, { ttl });
   // Without `recursive`, the server deletes the directory only if it is empty.
-  offerUndo(report("Created", key), key, () => remove(key, { dir: "true" }));
+  offerUndo(report("Created", key), key, () => remove(key, { dir: true }));
 }
 
 /**
  * Deletes a key if it still holds the displayed value.
- * @throws {ApiError} with code 101 if it changed.
+ * @throws {EtcdError} with code 101 if it changed.
  */
 export async function deleteValue(value: StoredValue): Promise<void> {
   const deleted = await whileSame(value, async (now) => {
-    await remove(now.key, unchanged(now));
+    await remove(now.key, { prevIndex: now.modifiedIndex });
     return now;
   });
   const text = report("Deleted", value.key);
@@ -83,7 +81,7 @@ export async function deleteValue(value: StoredValue): Promise<void> {
 
 /** Deletes a directory recursively. */
 export async function deleteDirectory(key: string): Promise<void> {
-  await remove(key, { dir: "true", recursive: "true" });
+  await remove(key, { dir: true, recursive: true });
   notify(report("Deleted", key, " and its contents."));
 }
 
@@ -98,54 +96,28 @@ async function write(
   expiry: Expiry,
   current: StoredValue | null,
 ): Promise<number> {
-  if (current === null && ownershipOf(key, value, expiry) !== null) throw new ApiError(0, 0, NOT_RESTORED);
-  if (expiry === null || typeof expiry === "number") {
-    const condition = current === null ? { prevExist: "false" } : unchanged(current);
-    return put(key, { value, ...condition, ...withTtl(expiry) });
-  }
-  // Only a transaction keeps a lease. A `/v2` write would make the key permanent.
-  const check = current === null ? { exists: false } : { modifiedIndex: current.modifiedIndex };
-  const { index }: { index: number } = await requestJson("/kv/txn", {
-    method: "POST",
-    json: {
-      checks: [{ ...keyField(key), ...check }],
-      writes: [{ op: "set", ...keyField(key), ...valueField(value), ...expiry }],
-    },
-  });
-  return index;
-}
-
-/** @returns the write's modified index. */
-async function put(key: string, form: Form): Promise<number> {
-  const { node }: { node: EventNode } = await requestJson(`/v2/keys${encodeKey(key)}`, {
-    method: "PUT",
-    form,
+  if (current === null && ownershipOf(key, value, expiry) !== null) throw new ConsoleError(NOT_RESTORED);
+  const { node } = await client().keys.set(key, typeof value === "string" ? value.toWellFormed() : value, {
+    ...(current === null ? { prevExist: false } : { prevIndex: current.modifiedIndex }),
+    ...(expiry === null || typeof expiry === "number" ? { ttl: expiry } : expiry),
   });
   return node.modifiedIndex;
 }
 
-async function remove(key: string, query: Readonly<Record<string, string>>): Promise<void> {
-  await request(`/v2/keys${encodeKey(key)}?${new URLSearchParams(query)}`, { method: "DELETE" });
+async function remove(key: string, options: DeleteOptions): Promise<void> {
+  await client().keys.delete(key, options);
 }
 
 /** Writes the previous value back with its lease or remaining TTL, if the key is still `current`. */
 async function restore(previous: StoredValue, current: StoredValue | null): Promise<void> {
   const { key, text, bytes, expiresAtMs } = previous;
   if (expiresAtMs !== null && expiresAtMs <= performance.now())
-    throw new ApiError(0, 0, "Cannot undo: the previous value's TTL has expired.");
+    throw new ConsoleError("Cannot undo: the previous value's TTL has expired.");
   await write(key, bytes ?? text, expiryOf(previous), current);
 }
 
 function report(verb: string, key: string, end = "."): ComponentChildren {
   return [`${verb} `, visible(nameOf(key)), end];
-}
-
-function unchanged({ modifiedIndex }: StoredValue): Readonly<Record<string, string>> {
-  return { prevIndex: String(modifiedIndex) };
-}
-
-function withTtl(ttl: number | null): Form {
-  return ttl === null ? {} : { ttl: String(ttl) };
 }
 
 /** Runs `act`. Returns a user-facing error message, or null on success. */
@@ -158,25 +130,24 @@ export async function problemOf(act: () => Promise<void>): Promise<string | null
   }
 }
 
-/** Converts an ApiError to a user-facing message. Rethrows other errors. */
+/** Converts the error of a write to a user-facing message. Rethrows other errors. */
 export function describeError(error: unknown): string {
-  if (!(error instanceof ApiError)) throw error;
-  switch (error.code) {
+  switch (error instanceof EtcdError ? error.errorCode : null) {
     case Code.CompareFailed:
       return "Another client has changed this key. Nothing was written.";
-    case Code.Exists:
+    case Code.KeyExists:
       return "A key with this name already exists.";
-    case Code.NotFound:
+    case Code.KeyNotFound:
       return "The key no longer exists.";
-    case Code.NotAFile:
+    case Code.NotFile:
       return "A directory with this name already exists.";
-    case Code.NotADirectory:
+    case Code.NotDirectory:
       return "A parent of this key is not a directory.";
     case Code.LeaseNotFound:
       return "The key's lease has expired or belongs to another user. Nothing was written.";
     case Code.Unauthorized:
       return "Permission denied.";
     default:
-      return error.message;
+      return messageOf(error);
   }
 }

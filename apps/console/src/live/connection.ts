@@ -3,20 +3,14 @@
 import { authorize } from "../session/api.ts";
 import { keepOnReload, restoreAfterReload } from "../session/reload.ts";
 import { workerUrl } from "../trusted.ts";
-import type { FromStream, Position, ToStream } from "./messages.ts";
+import type { FromStream, ToStream } from "./messages.ts";
 import { ChangeStream } from "./stream.ts";
 
 const HIDDEN_MS = 5_000;
 const WORKER_START_MS = 5_000;
 
-/** A tab's handle on the stream. */
-export interface Connection {
-  /** Switches all tabs to new credentials. */
-  login(header: string | null): void;
-}
-
-/** Joins the stream. `position` returns the point from which this tab can resume. */
-export function connect(receive: (message: FromStream) => void, position: () => Position | null): Connection {
+/** Joins the stream, and returns a function that sends messages to it. */
+export function connect(receive: (message: FromStream) => void): (message: ToStream) => void {
   const send = open((message) => {
     if (message.type === "login") {
       authorize(message.authorization);
@@ -26,27 +20,28 @@ export function connect(receive: (message: FromStream) => void, position: () => 
   });
   const restored = restoreAfterReload();
   if (restored !== null) send({ type: "restore", authorization: restored });
-  const join = (): void => send({ type: "join", after: position() });
-  let isJoined = true;
+  let isJoined = false;
+  const join = (): void => {
+    if (!isJoined) send({ type: "join" });
+    isJoined = true;
+  };
   let timer: ReturnType<typeof setTimeout> | undefined;
   const leave = (): void => {
     isJoined = false;
     send({ type: "leave" });
+    receive({ type: "state", state: "connecting" });
   };
   document.addEventListener("visibilitychange", () => {
     clearTimeout(timer);
     if (document.hidden) timer = setTimeout(leave, HIDDEN_MS);
-    else if (!isJoined) {
-      isJoined = true;
-      join();
-    }
+    else join();
   });
   globalThis.addEventListener("pagehide", leave);
   globalThis.addEventListener("pageshow", ({ persisted }) => {
     if (persisted) join();
   });
   join();
-  return { login: (header) => send({ type: "login", authorization: header }) };
+  return send;
 }
 
 function open(receive: (message: FromStream) => void): (message: ToStream) => void {

@@ -8,14 +8,14 @@ const stream = vi.hoisted((): { send: (message: FromStream) => void } => ({ send
 vi.mock("./connection.ts", () => ({
   connect(receive: (message: FromStream) => void) {
     stream.send = receive;
-    return { login: () => undefined };
+    return () => undefined;
   },
 }));
 
 beforeEach(() => {
   vi.useFakeTimers();
   startLive();
-  stream.send({ type: "start", run: 1, index: 0, directories: [""] });
+  stream.send({ type: "start", index: 0, directories: [""] });
   return () => vi.useRealTimers();
 });
 

@@ -2,9 +2,8 @@
 // even if an event arrives before the response.
 
 import { batch, signal } from "@preact/signals";
-import { connect, type Connection } from "./connection.ts";
-import type { FromStream, KeyEvent, Position, StreamState } from "./messages.ts";
-import { unitsOf } from "./stream.ts";
+import { connect } from "./connection.ts";
+import type { FromStream, KeyEvent, StreamState, ToStream } from "./messages.ts";
 import { isAtOrBelow, isHidden } from "../keys/path.ts";
 
 /** Limits the render rate. */
@@ -29,15 +28,14 @@ const listeners = new Set<ChangeListener>();
 let kept: KeyEvent[] = [];
 /** Every event after this index is retained. */
 let keptAfter = Number.POSITIVE_INFINITY;
-let last: Position | null = null;
 let directories: readonly string[] = [];
 let waiting: KeyEvent[] = [];
-let connection: Connection | null = null;
+let connection: ((message: ToStream) => void) | null = null;
 
 /** Connects to the stream. Listeners are notified in the given order. */
 export function startLive(...others: readonly ChangeListener[]): void {
   for (const listener of others) listeners.add(listener);
-  connection = connect(receive, () => last);
+  connection = connect(receive);
 }
 
 /** Adds a listener until `gone` is aborted. */
@@ -48,7 +46,7 @@ export function listen(listener: ChangeListener, gone: AbortSignal): void {
 
 /** Switches to new credentials, or to none if `header` is null. */
 export function useCredentials(header: string | null): void {
-  connection?.login(header);
+  connection?.({ type: "login", authorization: header });
 }
 
 /** Reports whether a stream covers this key. */
@@ -84,7 +82,6 @@ function receive(message: FromStream): void {
       streamState.value = message.state;
       break;
     case "start":
-      last = { run: message.run, index: message.index };
       keptAfter = message.index;
       directories = message.directories;
       kept = [];
@@ -95,10 +92,13 @@ function receive(message: FromStream): void {
       if (waiting.length === 0 && message.events.length > 0) setTimeout(flush, BATCH_MS);
       for (const event of message.events) {
         waiting.push(event);
-        if (last !== null) last = { ...last, index: Math.max(last.index, event.node.modifiedIndex) };
       }
       break;
   }
+}
+
+function unitsOf({ node, prevNode }: KeyEvent): number {
+  return [node, prevNode].reduce((sum, one) => sum + ((one?.value ?? one?.valueBase64)?.length ?? 0), 0);
 }
 
 function flush(): void {

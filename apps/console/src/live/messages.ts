@@ -26,33 +26,20 @@ export interface KeyEvent {
 /** `live` is receiving events, `broken` cannot reach the server, and `refused` has no read permission. */
 export type StreamState = "connecting" | "live" | "broken" | "no-leader" | "refused";
 
-/** A tab's resume point: the stream generation and the last index received. */
-export interface Position {
-  readonly run: number;
-  readonly index: number;
-}
-
 /** From the worker to a page. */
 export type FromStream =
   | { readonly type: "login"; readonly authorization: string | null }
+  /** `live` is repeated whenever the server reports progress. */
   | { readonly type: "state"; readonly state: StreamState }
   /** Every change after `index` follows. Data read earlier must be reloaded. */
-  | {
-      readonly type: "start";
-      /**
-       * The stream generation. Indexes are not comparable across generations, since the server may have been
-       * restored from a backup.
-       */
-      readonly run: number;
-      readonly index: number;
-      readonly directories: readonly string[];
-    }
+  | { readonly type: "start"; readonly index: number; readonly directories: readonly string[] }
   | { readonly type: "events"; readonly events: readonly KeyEvent[] };
 
 /** From a page to the worker. */
 export type ToStream =
-  /** `after` is null if the tab has no resume point. */
-  | { readonly type: "join"; readonly after: Position | null }
+  | { readonly type: "join" }
+  /** The user's permissions have changed. */
+  | { readonly type: "restart" }
   /** The credentials from before a reload. They are ignored if any tab has logged in or out. */
   | { readonly type: "restore"; readonly authorization: string }
   | { readonly type: "leave" }

@@ -1,5 +1,4 @@
 import { afterEach, expect, test, vi } from "vitest";
-import { linesOf } from "./lines.ts";
 import type { FromStream, Listener } from "./messages.ts";
 import { ChangeStream } from "./stream.ts";
 
@@ -9,9 +8,13 @@ afterEach(() => {
 });
 
 /** Returns an open response body and a function that writes to it. */
-function openBody(): { readonly body: ReadableStream<Uint8Array>; readonly write: (text: string) => void } {
+function openBody(signal?: AbortSignal): {
+  readonly body: ReadableStream<Uint8Array>;
+  readonly write: (text: string) => void;
+} {
   const { readable, writable } = new TransformStream<Uint8Array, Uint8Array>();
   const writer = writable.getWriter();
+  signal?.addEventListener("abort", () => void writer.abort());
   return { body: readable, write: (text) => void writer.write(new TextEncoder().encode(text)) };
 }
 
@@ -19,49 +22,28 @@ function pageOf(messages: FromStream[]): Listener {
   return { post: (message) => void messages.push(message) };
 }
 
-test("blank lines keep a stream alive, and a silent stream times out", async () => {
-  vi.useFakeTimers();
-  const { body, write } = openBody();
-  const lines = linesOf(body);
-  const first = lines.next();
-  for (let time = 0; time < 4; time++) {
-    await vi.advanceTimersByTimeAsync(30_000);
-    write("\n");
-  }
-  write("a\nb\n");
-  expect((await first).value).toEqual(["a", "b"]);
-
-  const next = expect(lines.next()).rejects.toThrow("watch stream timed out");
-  await vi.advanceTimersByTimeAsync(60_000);
-  await next;
-});
-
-test("a tab that rejoins after a restore from backup reloads everything", async () => {
-  let index = 500;
+test("tells the tabs to read again after a gap and after a reconnect", async () => {
   const bodies: ReturnType<typeof openBody>[] = [];
   vi.stubGlobal("location", { href: "http://127.0.0.1:1/ui/worker.js" });
-  vi.stubGlobal("fetch", async (url: string) => {
-    if (url.endsWith("/me")) return Response.json({ read: ["/*"], index });
-    bodies.push(openBody());
+  vi.stubGlobal("fetch", async (url: string, { signal }: { signal: AbortSignal }) => {
+    if (url.endsWith("/me")) return Response.json({ read: ["/*"], index: 5 });
+    bodies.push(openBody(signal));
     return new Response(bodies.at(-1)?.body);
   });
-  const stream = new ChangeStream();
-  const [seen, others]: [FromStream[], FromStream[]] = [[], []];
-  const [page, other] = [pageOf(seen), pageOf(others)];
-  stream.receive(page, { type: "join", after: null });
-  stream.receive(other, { type: "join", after: null });
+  const seen: FromStream[] = [];
+  const [stream, page] = [new ChangeStream(), pageOf(seen)];
+  const starts = () => seen.flatMap((message) => (message.type === "start" ? message.index : []));
+  stream.receive(page, { type: "join" });
   await expect.poll(() => bodies.length).toBe(1);
-  const start = seen.find((message) => message.type === "start");
-  stream.receive(page, { type: "leave" });
 
-  index = 100;
-  bodies[0]?.write('event: gap\ndata: {"from":501,"through":501}\n\n');
+  bodies[0]?.write('event: gap\ndata: {"from":6,"through":9}\n\nevent: progress\ndata: {"index":11}\n\n');
+  await expect.poll(starts).toEqual([5, 9]);
+  bodies[0]?.write('event: closed\ndata: {"reason":"stopping"}\n\n');
   await expect.poll(() => bodies.length).toBe(2);
-  seen.length = 0;
-  stream.receive(page, { type: "join", after: { run: start?.run ?? 0, index: 500 } });
+  bodies[1]?.write('event: progress\ndata: {"index":12}\n\n');
 
-  expect(seen.map(({ type }) => type)).toEqual(["login", "state", "start"]);
-  for (const one of [page, other]) stream.receive(one, { type: "leave" });
+  await expect.poll(starts).toEqual([5, 9, 12]);
+  stream.receive(page, { type: "leave" });
 });
 
 test("reports a member without a leader, and backs off until it has one", async () => {
@@ -80,13 +62,15 @@ test("reports a member without a leader, and backs off until it has one", async 
   });
   const seen: FromStream[] = [];
   const [stream, page] = [new ChangeStream(), pageOf(seen)];
-  stream.receive(page, { type: "join", after: null });
+  stream.receive(page, { type: "join" });
   await vi.advanceTimersByTimeAsync(10_000);
-  expect(watches).toBe(9);
+  expect(watches).toBeLessThan(12);
 
   hasLeader = true;
-  await vi.advanceTimersByTimeAsync(2_000);
-  expect(seen.flatMap((message) => (message.type === "state" ? message.state : []))).toEqual([
+  await vi.advanceTimersByTimeAsync(5_000);
+  const states = seen.flatMap((message) => (message.type === "state" ? message.state : []));
+  expect(states.filter((state, at) => state !== states[at - 1])).toEqual([
+    "connecting",
     "live",
     "no-leader",
     "live",

@@ -1,9 +1,9 @@
 // File download and upload helpers.
 
 /** Offers a file for download. */
-export function download(name: string, content: string | Uint8Array): void {
+export function download(name: string, parts: readonly (string | Uint8Array)[]): void {
   const url = URL.createObjectURL(
-    new Blob([typeof content === "string" ? content : new Uint8Array(content)]),
+    new Blob(parts.map((part) => (typeof part === "string" ? part : new Uint8Array(part)))),
   );
   const link = document.createElement("a");
   link.href = url;

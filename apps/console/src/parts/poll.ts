@@ -1,20 +1,20 @@
 // Repeats a read while its page is visible, for state that changes without watch events.
 
+import { KvError } from "@kv/client";
 import { useSignal } from "@preact/signals";
 import { useEffect } from "preact/hooks";
-import { ApiError, requestJson } from "../session/api.ts";
+import { requestJson } from "../session/api.ts";
 
 const INTERVAL_MS = 2_000;
 /** A slow read, such as one of a million keys, is followed by a pause this many times as long. */
 const PAUSE_FACTOR = 10;
 const PAUSE_MAX_MS = 15_000;
-const TIMEOUT_MS = 30_000;
 
 /** The state of a polled route. */
 export interface Polled<T> {
   /** The last response, which may be for the previous path. Null before the first one, and after an error. */
   readonly data: T | null;
-  readonly error: ApiError | null;
+  readonly error: KvError | null;
   /** When the response arrived, as a `performance.now()` timestamp. */
   readonly atMs: number;
   /** Reads again immediately. */
@@ -36,12 +36,12 @@ export function usePoll<T>(path: string): Polled<T> {
       }
       const startMs = performance.now();
       try {
-        const data = await requestJson<T>(path, { signal, timeoutMs: TIMEOUT_MS });
+        const data = await requestJson<T>(path, { signal });
         signal.throwIfAborted();
         state.value = { data, error: null, atMs: performance.now() };
       } catch (error) {
         if (signal.aborted) return;
-        if (!(error instanceof ApiError)) throw error;
+        if (!(error instanceof KvError)) throw error;
         state.value = { data: null, error, atMs: performance.now() };
       }
       const pauseMs = Math.min(PAUSE_MAX_MS, (performance.now() - startMs) * PAUSE_FACTOR);

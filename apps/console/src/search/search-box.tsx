@@ -7,7 +7,7 @@ import { readableDirectories } from "../live/patterns.ts";
 import { Icon } from "../parts/icon.tsx";
 import { useShortcut } from "../parts/shortcuts.ts";
 import { goTo } from "../route.ts";
-import { ApiError, ignoreNotFound, requestJson } from "../session/api.ts";
+import { ignoreNotFound, messageOf, requestJson } from "../session/api.ts";
 import { me } from "../session/me.ts";
 import { visibleKey, visibleParts, type Parts } from "../parts/whitespace.ts";
 
@@ -50,8 +50,7 @@ async function find(text: string, gone: AbortSignal): Promise<void> {
     problem.value = directories.length === 0 ? "You do not have permission to search any directory." : null;
   } catch (error) {
     if (gone.aborted) return;
-    if (!(error instanceof ApiError)) throw error;
-    problem.value = error.message;
+    problem.value = messageOf(error);
   }
 }
 

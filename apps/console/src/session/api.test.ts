@@ -3,7 +3,7 @@ import { setPassword } from "../access/users.ts";
 import { deleteValue } from "../keys/writes.ts";
 import type { StoredValue } from "../keys/value.ts";
 import { executeImport } from "../transfer/transfer.ts";
-import { request } from "./api.ts";
+import { messageOf, requestJson } from "./api.ts";
 
 const VALUE: StoredValue = {
   key: "/a",
@@ -34,7 +34,7 @@ test.each([
     () => setPassword("web", "new"),
     () => executeImport([step], done, new AbortController().signal),
   ])
-    await expect(act()).rejects.toThrow("The response did not come from kvd.");
+    await expect(act()).rejects.toThrow("the response did not come from kvd.");
   expect(done).not.toHaveBeenCalled();
   expect(fetched).toHaveBeenCalledWith(expect.anything(), expect.objectContaining({ redirect: "manual" }));
 });
@@ -44,7 +44,7 @@ test("does not display a proxy's HTML error page", async () => {
   vi.stubGlobal("location", { href: "http://127.0.0.1:1/ui/" });
   vi.stubGlobal("fetch", async () => new Response("<html>502 Bad Gateway</html>", { status: 502, headers }));
 
-  await expect(request("/ui/api/cluster")).rejects.toThrow("The server returned HTTP 502.");
+  expect(await requestJson("/ui/api/cluster").catch(messageOf)).toMatch(/^[^<]* status 502 [^<]*$/);
 });
 
 test("reports the reason of a rejection instead of a raft error", async () => {
@@ -54,18 +54,18 @@ test("reports the reason of a rejection instead of a raft error", async () => {
     Response.json(body, { status: 500, headers: { "X-Kv-Rejected": "quota" } }),
   );
 
-  await expect(request("/v2/keys/a/b")).rejects.toThrow(
+  expect(await requestJson("/v2/keys/a/b").catch(messageOf)).toMatch(
     /^Request rejected \(quota\): quota of \/a exceeded\.$/,
   );
 });
 
 test.each([
-  ["PUT", "Request not completed: timed out. The write may still be applied."],
-  ["GET", "Request not completed: timed out."],
-] as const)("says what a timeout means for a %s", async (method, message) => {
+  [{ method: "PUT" }, "Timed out; the write may still be applied."],
+  [{}, "Timed out."],
+] as const)("says what a timeout means for a request with %j", async (options, message) => {
   const body = { errorCode: 300, message: "Raft Internal Error", cause: "timed out" };
   vi.stubGlobal("location", { href: "http://127.0.0.1:1/ui/" });
   vi.stubGlobal("fetch", async () => Response.json(body, { status: 500 }));
 
-  await expect(request("/v2/keys/a", { method })).rejects.toMatchObject({ message });
+  expect(await requestJson("/v2/keys/a", options).catch(messageOf)).toBe(message);
 });

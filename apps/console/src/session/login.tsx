@@ -1,13 +1,13 @@
 // Login. Credentials are held in memory, in the tabs and their shared worker, except during a reload.
 
+import { KvError } from "@kv/client";
 import { signal } from "@preact/signals";
 import { problemOf } from "../keys/writes.ts";
 import { FormDialog, type Field } from "../parts/form-dialog.tsx";
 import { credentials, useCredentials } from "../live/live.ts";
 import { route } from "../route.ts";
-import { ApiError, requestJson, type RequestOptions } from "./api.ts";
+import { clientFor, ConsoleError, messageOf, requestJson } from "./api.ts";
 import { isSameMe, me, waitingFor, type Me } from "./me.ts";
-import { toBase64 } from "./wire.ts";
 
 export const isLoggingIn = signal(false);
 
@@ -21,14 +21,13 @@ export async function identify(): Promise<void> {
     // Do not prompt a logged-in user who has no read permission. It would look like a wrong password.
     if (found?.read.length === 0 && found.kind !== "user") isLoggingIn.value = true;
   } catch (error) {
-    if (!(error instanceof ApiError)) throw error;
-    waitingFor.value = error.message;
+    waitingFor.value = messageOf(error);
     setTimeout(() => void identify(), RETRY_MS);
   }
 }
 
-/** Returns null if the credentials changed during the request. @throws {ApiError} */
-async function fetchIdentity(options: RequestOptions = {}): Promise<Me | null> {
+/** Returns null if the credentials changed during the request. */
+async function fetchIdentity(options: { readonly timeoutMs?: number } = {}): Promise<Me | null> {
   const header = credentials.value;
   const found: Me = await requestJson("/ui/api/me", options);
   if (credentials.value !== header) return null;
@@ -50,7 +49,7 @@ export function watchPermissions(): void {
     try {
       await fetchIdentity({ timeoutMs: POLL_INTERVAL_MS });
     } catch (error) {
-      if (!(error instanceof ApiError)) throw error; // the next poll retries
+      if (!(error instanceof KvError)) throw error; // the next poll retries
     }
   };
   document.addEventListener("visibilitychange", () => void poll());
@@ -76,8 +75,8 @@ export function LoginDialog() {
 function logIn({ name = "", password = "" }: Readonly<Record<string, string>>): Promise<string | null> {
   const authorization = basic(name, password);
   return problemOf(async () => {
-    const found: Me = await requestJson("/ui/api/me", { authorization });
-    if (found.kind === "refused") throw new ApiError(401, 0, "Incorrect name or password.");
+    const found: Me = await requestJson("/ui/api/me", { client: clientFor(authorization) });
+    if (found.kind === "refused") throw new ConsoleError("Incorrect name or password.");
     useCredentials(authorization);
   });
 }
@@ -89,5 +88,5 @@ function close(): void {
 /** Builds a Basic auth header, encoded as UTF-8. */
 export function basic(name: string, password: string): string {
   const bytes = new TextEncoder().encode(`${name}:${password}`);
-  return `Basic ${toBase64(bytes)}`;
+  return `Basic ${bytes.toBase64()}`;
 }

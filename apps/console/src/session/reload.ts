@@ -3,8 +3,6 @@
 // The credentials are in session storage only from `pagehide` until the next load. Browsers write that storage to
 // disk, so they are encrypted with a one-time pad that stays in `window.name`.
 
-import { fromBase64, toBase64 } from "./wire.ts";
-
 const STORED_AS = "kv-login";
 /** A tab that is reopened or revisited later than this does not log in again. */
 const RELOAD_MS = 30_000;
@@ -16,7 +14,7 @@ export function keepOnReload(header: string | null): void {
   if (header === current) return;
   current = header;
   // The pad is set in advance, because browsers may discard a name that is set while the page unloads.
-  window.name = toBase64(crypto.getRandomValues(new Uint8Array(header?.length ?? 0)));
+  window.name = crypto.getRandomValues(new Uint8Array(header?.length ?? 0)).toBase64();
 }
 
 /** Returns the header from before a reload, or null, and prepares for the next reload. */
@@ -31,7 +29,7 @@ export function restoreAfterReload(): string | null {
 function save(): void {
   try {
     const secret = current === null ? null : withPad(new TextEncoder().encode(current));
-    if (secret !== null) sessionStorage.setItem(STORED_AS, `${Date.now()} ${toBase64(secret)}`);
+    if (secret !== null) sessionStorage.setItem(STORED_AS, `${Date.now()} ${secret.toBase64()}`);
   } catch {
     // Site data is blocked, so the user logs in again.
   }
@@ -42,7 +40,7 @@ function take(): string | null {
     const [savedAtMs, secret] = sessionStorage.getItem(STORED_AS)?.split(" ") ?? [];
     sessionStorage.removeItem(STORED_AS);
     if (secret === undefined || Date.now() - Number(savedAtMs) > RELOAD_MS) return null;
-    const header = new TextDecoder().decode(withPad(fromBase64(secret)) ?? undefined);
+    const header = new TextDecoder().decode(withPad(Uint8Array.fromBase64(secret)) ?? undefined);
     return /^Basic [\w+/=]+$/.test(header) ? header : null;
   } catch {
     return null; // site data is blocked, or another page has renamed the window
@@ -51,6 +49,6 @@ function take(): string | null {
 
 /** Encrypts or decrypts. Returns null if the window has lost the pad. */
 function withPad(bytes: Uint8Array): Uint8Array | null {
-  const pad = fromBase64(window.name);
+  const pad = Uint8Array.fromBase64(window.name);
   return pad.length === bytes.length ? bytes.map((byte, at) => byte ^ (pad[at] ?? 0)) : null;
 }

@@ -25,7 +25,7 @@ export function TransferButtons({
   const plan = useSignal<Plan | null>(null);
   const save = async (): Promise<void> => {
     const { text, unknownLeases } = await exportTree(root);
-    download(`${nameOf(root) || "keys"}.jsonl`, text);
+    download(`${nameOf(root) || "keys"}.jsonl`, [text]);
     if (unknownLeases === 0) return;
     notifyProblem(
       `Could not read ${count(unknownLeases, "lease")}, which may belong to another user. The attached keys were exported with a TTL of 1 second.`,

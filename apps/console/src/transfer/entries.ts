@@ -2,7 +2,7 @@
 
 import { tidyKey } from "../keys/path.ts";
 import type { EventNode } from "../live/messages.ts";
-import { fromBase64, toBase64, valueField } from "../session/wire.ts";
+import { valueField } from "../session/wire.ts";
 
 /** One exported key. */
 export interface Entry {
@@ -17,12 +17,12 @@ export interface Entry {
 /** Returns a node's exact value, or null for a directory. */
 export function contentOf({ dir, value = "", valueBase64 }: EventNode): Entry["value"] {
   if (dir === true) return null;
-  return valueBase64 === undefined ? value : fromBase64(valueBase64);
+  return valueBase64 === undefined ? value : Uint8Array.fromBase64(valueBase64);
 }
 
 /** Reports whether a node is a file with this value. */
 export function hasContent(node: EventNode, value: string | Uint8Array): boolean {
-  return typeof value === "string" ? contentOf(node) === value : node.valueBase64 === toBase64(value);
+  return typeof value === "string" ? contentOf(node) === value : node.valueBase64 === value.toBase64();
 }
 
 /** Formats an entry as one line. */
@@ -84,7 +84,7 @@ function entryOf(parsed: unknown): Entry | null {
   const {
     valueBase64,
     key,
-    value = typeof valueBase64 === "string" ? fromBase64(valueBase64) : null,
+    value = typeof valueBase64 === "string" ? Uint8Array.fromBase64(valueBase64) : null,
     dir = false,
     ttl: left = null,
   }: Readonly<Record<string, unknown>> = { ...parsed };

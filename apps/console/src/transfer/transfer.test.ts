@@ -14,12 +14,13 @@ const directory = (key: string, ...nodes: EventNode[][]): EventNode[] => [
 ];
 
 /** Serves the directory `/d` and the lease `own`. */
-function serve(nodes: readonly object[], end: readonly object[] = [{ end: true }]): void {
+function serve(nodes: readonly object[], end: readonly object[] = [{ end: true, more: false }]): void {
   vi.stubGlobal("location", { href: "http://127.0.0.1:1/ui/" });
   vi.stubGlobal("fetch", async (url: string) => {
     expect(url).not.toContain("stale");
     if (url.includes("/kv/leases/own")) return Response.json({ remaining: 9 });
-    if (url.includes("/kv/leases/")) return Response.json({ errorCode: 601 }, { status: 404 });
+    if (url.includes("/kv/leases/"))
+      return Response.json({ errorCode: 601, message: "Lease not found" }, { status: 404 });
     return new Response(
       [{ index: 7 }, ...directory("/d"), ...nodes, ...end]
         .map((line) => `${JSON.stringify(line)}\n`)
@@ -129,7 +130,7 @@ test("exports exact bytes, and gives leased keys a TTL", async () => {
   });
 
   serve(nodes, []);
-  await expect(exportTree("/d")).rejects.toThrow("The response was interrupted.");
+  await expect(exportTree("/d")).rejects.toThrow("sent an incomplete listing");
 });
 
 test("imports no key of a lock or claim, but keeps similar data", () => {
@@ -191,7 +192,7 @@ test("a cancelled import stops writing", async () => {
   vi.stubGlobal("location", { href: "http://127.0.0.1:1/ui/" });
   vi.stubGlobal("fetch", async () => {
     if (++writes === 10) cancelling.abort();
-    return Response.json({ node: INDEXES });
+    return Response.json({ action: "set", node: INDEXES });
   });
 
   await executeImport(planImport(entries, "", []).steps, () => undefined, cancelling.signal);
@@ -202,7 +203,7 @@ test("an import lists conflicts in the order of the file, whichever response arr
   const entries = ["/a", "/b"].map((key) => ({ key, value: "mine", ttl: null }));
   vi.stubGlobal("location", { href: "http://127.0.0.1:1/ui/" });
   vi.stubGlobal("fetch", async (url: string, { method }: { method: string }) => {
-    if (method === "POST") return Response.json({ index: 9, reads: [] });
+    if (method === "POST") return Response.json({ ok: true, index: 9, reads: [null], writes: [] });
     if (url.endsWith("/a")) await new Promise((resolve) => setTimeout(resolve, 20));
     return Response.json({ errorCode: 105, message: "Key already exists" }, { status: 412 });
   });
@@ -217,15 +218,16 @@ test("a failed import stops and resumes on retry", async () => {
   const stored = new Map([["/7", "theirs"]]);
   vi.stubGlobal("location", { href: "http://127.0.0.1:1/ui/" });
   vi.stubGlobal("fetch", async (url: string, { method, body }: { method: string; body: string }) => {
+    if (method === "GET") return Response.json({});
     const key =
       method === "POST" ? JSON.parse(body).reads[0].key : new URL(url).pathname.slice("/v2/keys".length);
     const node = { key, value: stored.get(key), ...INDEXES };
-    if (method === "POST") return Response.json({ index: 9, reads: [node] });
+    if (method === "POST") return Response.json({ ok: true, index: 9, reads: [node], writes: [] });
     if (stored.has(key))
       return Response.json({ errorCode: 105, message: "Key already exists" }, { status: 412 });
     stored.set(key, new URLSearchParams(body).get("value") ?? "");
     if (key === "/20") throw new TypeError("the answer is lost");
-    return Response.json({ node });
+    return Response.json({ action: "set", node });
   });
   const done = new Set<string>();
   const resume = async (): Promise<readonly string[]> => {
@@ -237,7 +239,7 @@ test("a failed import stops and resumes on retry", async () => {
     return left.map(({ key }) => key);
   };
 
-  await expect(resume()).rejects.toThrow("The server is not responding.");
+  await expect(resume()).rejects.toThrow("the server is not responding");
   await new Promise((resolve) => setTimeout(resolve));
   expect(stored.size).toBeLessThan(30);
 

@@ -1,39 +1,32 @@
 // Exports and imports subtrees.
 
-import { encodeKey } from "../keys/path.ts";
 import { readNodes, secondsLeftOf } from "../keys/value.ts";
 import type { EventNode } from "../live/messages.ts";
-import { ApiError, ignoreNotFound, readBytes, request, requestJson, Code } from "../session/api.ts";
-import { fromWire } from "../session/wire.ts";
+import { client, Code, ConsoleError, ignoreNotFound, isCode, requestJson } from "../session/api.ts";
+import { fromClient } from "../session/wire.ts";
 import { contentOf, formatEntry, hasContent } from "./entries.ts";
 import type { Step } from "./plan.ts";
 
 /** Browsers allow six connections per host, and the console needs some for other requests. */
 const CONCURRENCY = 4;
 /** Error codes which mean that a key differs from what the plan expected. */
-const CONFLICT_CODES: ReadonlySet<number> = new Set([
+const CONFLICT_CODES = [
   Code.CompareFailed,
-  Code.Exists,
-  Code.NotFound,
-  Code.NotAFile,
-  Code.NotADirectory,
-]);
+  Code.KeyExists,
+  Code.KeyNotFound,
+  Code.NotFile,
+  Code.NotDirectory,
+];
 
-/** Reads a directory and its descendants, parents first. Returns none if it does not exist. @throws {ApiError} */
+/** Reads a directory and its descendants, parents first. Returns none if it does not exist. */
 export async function readTree(root: string): Promise<readonly EventNode[]> {
   try {
-    const response = await request(`/kv/list${encodeKey(root)}/?recursive=true&hidden=true&self=true`);
-    const lines = new TextDecoder()
-      .decode(await readBytes(response))
-      .trimEnd()
-      .split("\n");
-    if (lines.pop()?.startsWith('{"end":') !== true)
-      throw new ApiError(0, 0, "The response was interrupted.");
-    const [own, ...descendants] = lines.slice(1).map((line) => fromWire(JSON.parse(line)));
+    const listing = client().keys.list(`${root}/`, { recursive: true, self: true, stale: false });
+    const [own, ...descendants] = await Array.fromAsync(listing, fromClient);
     return own === undefined ? [] : [{ ...own, key: root }, ...descendants];
   } catch (error) {
-    if (error instanceof ApiError && error.code === Code.Unauthorized)
-      throw new ApiError(401, 0, `This requires read permission on every key under ${root || "/"}.`);
+    if (isCode(error, Code.Unauthorized))
+      throw new ConsoleError(`This requires read permission on every key under ${root || "/"}.`);
     return ignoreNotFound(error) ?? [];
   }
 }
@@ -41,8 +34,6 @@ export async function readTree(root: string): Promise<readonly EventNode[]> {
 /**
  * Returns the text of an export. As in `kvctl export`, a leased key gets its lease's remaining time as a TTL, so that
  * an import cannot make it permanent. That TTL is 1 for the keys with `unknownLeases`.
- *
- * @throws {ApiError}
  */
 export async function exportTree(
   root: string,
@@ -67,7 +58,7 @@ async function readRemaining(ids: IterableIterator<string>): Promise<ReadonlyMap
       try {
         seconds.set(id, (await requestJson<{ remaining: number }>(`/kv/leases/${id}`)).remaining);
       } catch (error) {
-        if (!(error instanceof ApiError && error.code === Code.LeaseNotFound)) throw error;
+        if (!isCode(error, Code.LeaseNotFound)) throw error;
       }
     }
   };
@@ -80,7 +71,7 @@ async function readRemaining(ids: IterableIterator<string>): Promise<ReadonlyMap
  * starts no write after `gone` is aborted.
  *
  * @returns the steps skipped because of a concurrent write, in the order of `steps`.
- * @throws {ApiError} on any other failure, leaving the import partially applied.
+ * @throws on any other failure, leaving the import partially applied.
  */
 export async function executeImport(
   steps: readonly Step[],
@@ -91,21 +82,19 @@ export async function executeImport(
   let isStopped = false;
   const write = async (step: Step): Promise<void> => {
     const { key, entry, now } = step;
-    const form = {
-      ...(entry.value === null ? { dir: "true" } : { value: entry.value }),
-      ...(entry.ttl === null ? {} : { ttl: String(entry.ttl) }),
-      ...(now === null ? { prevExist: "false" } : { prevIndex: String(now.index) }),
-    };
     try {
-      await request(`/v2/keys${encodeKey(key)}`, { method: "PUT", form });
+      await client().keys.set(key, entry.value ?? "", {
+        ...(entry.value === null && { dir: true }),
+        ...(now === null ? { prevExist: false } : { prevIndex: now.index }),
+        ttl: entry.ttl,
+      });
     } catch (error) {
-      const hasConflict = error instanceof ApiError && CONFLICT_CODES.has(error.code);
-      if (!hasConflict) {
+      if (!isCode(error, ...CONFLICT_CODES)) {
         isStopped = true;
         throw error;
       }
       // An identical value counts as success. It may be this import's own write, whose response was lost.
-      const isThere = entry.value === null ? error.code === Code.Exists : await holds(key, entry.value);
+      const isThere = entry.value === null ? isCode(error, Code.KeyExists) : await holds(key, entry.value);
       if (!isThere) {
         conflicts.add(step);
         return;
