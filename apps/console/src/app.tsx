@@ -1,7 +1,7 @@
 // The layout shared by all pages: navigation, cluster status and the current user.
 
 import type { JSX } from "preact";
-import { credentials, streamState } from "./live/live.ts";
+import { credentials, liveness, streamState } from "./live/live.ts";
 import { AccessPage } from "./access/access-page.tsx";
 import { ChangesPage } from "./changes/changes-page.tsx";
 import { ClusterPage } from "./cluster/cluster-page.tsx";
@@ -15,8 +15,8 @@ import { dismissNotice, notices, offerUndo, notify, notifyProblem, type Notice }
 import { isMasked, toggleMask, toggleTheme } from "./parts/preferences.ts";
 import { linkTo, route, type Page } from "./route.ts";
 import { SearchBox } from "./search/search-box.tsx";
-import { isLoggingIn, LoginDialog, logOut } from "./session/login.tsx";
-import { isOutdated, me, waitingFor } from "./session/me.ts";
+import { isLoggingIn, LoginDialog, logOut, waitingFor } from "./session/login.tsx";
+import { isOutdated, me } from "./session/me.ts";
 import { describeError } from "./keys/writes.ts";
 import { UsagePage } from "./usage/usage-page.tsx";
 
@@ -46,6 +46,7 @@ const PAGES: readonly PageEntry[] = [
 const STREAM_LABELS = {
   connecting: "connecting",
   live: "live",
+  updating: "updating",
   broken: "disconnected",
   "no-leader": "stale",
   refused: "not live",
@@ -127,9 +128,9 @@ function Header() {
       {me.value === null ? <span class="space" /> : <SearchBox />}
       {me.value?.isReadOnly === true && <span class="badge">read-only</span>}
       {me.value?.isGateway === true ? <span class="badge">gateway</span> : <ClusterBadge />}
-      <span class={`badge stream ${streamState.value}`} role="status">
+      <span class={`badge stream ${liveness.value}`} role="status">
         <span class="dot" />
-        {STREAM_LABELS[streamState.value]}
+        {STREAM_LABELS[liveness.value]}
       </span>
       <Account />
       <IconButton

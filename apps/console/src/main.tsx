@@ -1,23 +1,24 @@
 // The console's entry point.
 
-import { effect, untracked } from "@preact/signals";
+import { computed, effect, untracked } from "@preact/signals";
 import { render } from "preact";
 import { App } from "./app.tsx";
 import { access } from "./access/users.ts";
-import { clearFeed, feedListener, leaveStream } from "./changes/feed.ts";
+import { collectChanges } from "./changes/session-changes.ts";
 import { watchCluster } from "./cluster/watch.ts";
-import { directoriesListener, forgetDirectories, openDirectory } from "./keys/directories.ts";
+import { keepDirectories } from "./keys/directories.ts";
 import { guardDrafts, passDrafts } from "./keys/drafts.ts";
 import { nameOf } from "./keys/path.ts";
-import { pollUnwatched, refresh, retry, show, shownListener } from "./keys/shown.ts";
+import { show, shown } from "./keys/shown.ts";
 import { openKeys, reveal } from "./keys/tree.tsx";
-import { credentials, startLive, streamState } from "./live/live.ts";
+import { credentials, restartStream, startLive } from "./live/live.ts";
+import { clearViews } from "./live/view.ts";
 import { startClock } from "./parts/now.ts";
 import { applyPreferences } from "./parts/preferences.ts";
 import { copyExactly } from "./parts/whitespace.ts";
 import { route, watchRoute } from "./route.ts";
 import { onOutdated } from "./session/transport.ts";
-import { identify, watchPermissions } from "./session/login.tsx";
+import { identify } from "./session/login.tsx";
 import { isOutdated, me, type Me } from "./session/me.ts";
 
 applyPreferences();
@@ -30,31 +31,22 @@ document.addEventListener("copy", copyExactly);
 effect(() => {
   if (credentials.value === undefined) return;
   untracked(() => {
-    leaveStream();
     void identify();
   });
 });
-effect(() => {
-  if (streamState.value === "refused") untracked(() => void identify());
-});
-effect(() => {
-  if (streamState.value === "live") untracked(retry);
-});
 let lastUser: Me | null = null;
-// Drop cached data when permissions change, since it may no longer be readable.
 effect(() => {
-  const user = me.value;
+  const [before, user] = [lastUser, me.value];
   if (user === null) return;
+  lastUser = user;
   untracked(() => {
-    if (lastUser !== null && (lastUser.kind !== user.kind || lastUser.name !== user.name)) {
-      passDrafts(lastUser, user);
-      clearFeed();
-      access.value = null;
-    }
-    lastUser = user;
-    forgetDirectories("");
-    for (const key of ["", ...openKeys.value]) openDirectory(key);
-    void refresh();
+    if (before !== null) restartStream();
+    if (before?.kind === user.kind && before.name === user.name) return;
+    collectChanges(user.index);
+    if (before === null) return;
+    passDrafts(before, user);
+    access.value = null;
+    clearViews();
   });
 });
 effect(() => {
@@ -65,6 +57,12 @@ effect(() => {
     show(key);
   });
 });
+effect(() => {
+  const { kind, key } = shown.value;
+  if (me.value !== null) keepDirectories(new Set(["", ...openKeys.value, kind === "directory" ? key : ""]));
+});
+const isClusterShown = computed(() => route.value.page === "cluster");
+isClusterShown.subscribe(watchCluster);
 
 onOutdated(() => (isOutdated.value = true));
 effect(() => {
@@ -72,8 +70,5 @@ effect(() => {
   document.title = page === "keys" && key !== "" ? `${nameOf(key)} · kv` : "kv";
 });
 
-startLive(directoriesListener, feedListener, shownListener);
-pollUnwatched();
-watchCluster();
-watchPermissions();
+startLive();
 render(<App />, document.body);

@@ -1,12 +1,13 @@
 // The Access page. Root can view and edit all users and roles. Other users see only their own permissions.
 
-import { signal, useSignal } from "@preact/signals";
+import { signal } from "@preact/signals";
 import { useEffect } from "preact/hooks";
-import { problemOf } from "../keys/writes.ts";
 import { useCredentials } from "../live/live.ts";
+import { useView } from "../live/view.ts";
 import { Button } from "../parts/button.tsx";
 import { FormDialog } from "../parts/form-dialog.tsx";
 import { Problem } from "../parts/problem.tsx";
+import { messageOf } from "../session/api.ts";
 import { basic, identify, isLoggingIn } from "../session/login.tsx";
 import { me } from "../session/me.ts";
 import { newPasswordFields, withNewPassword } from "./new-password.ts";
@@ -17,7 +18,6 @@ import { visibleKey } from "../parts/whitespace.ts";
 
 const ROOT = "root";
 const GUEST = "guest";
-const POLL_INTERVAL_MS = 5_000;
 
 /**
  * The auth state when the dialog opened. If another client toggles auth meanwhile, confirming must not do the
@@ -26,24 +26,14 @@ const POLL_INTERVAL_MS = 5_000;
 const switching = signal<Access | null>(null);
 
 export function AccessPage() {
-  const problem = useSignal<string | null>(null);
   const isRoot = me.value?.isRoot === true;
-  useEffect(() => {
-    switching.value = null;
-    if (!isRoot) return undefined;
-    const poll = (): void => {
-      if (!document.hidden) void problemOf(readAccess).then((text) => (problem.value = text));
-    };
-    poll();
-    // Poll, because auth changes have no watch stream.
-    const timer = setInterval(poll, POLL_INTERVAL_MS);
-    return () => clearInterval(timer);
-  }, [me.value]);
+  useEffect(() => void (switching.value = null), [me.value]);
+  const { error } = useView("", isRoot ? { read: readAccess } : null);
   if (!isRoot) return <OwnPermissions />;
   const known = access.value;
   return (
     <main class="page access">
-      <Problem text={problem.value} />
+      <Problem text={error && messageOf(error)} />
       {known !== null && (
         <>
           <Switch known={known} />

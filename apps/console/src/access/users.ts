@@ -52,12 +52,18 @@ export function lossWith(role: string, { isEnabled, users }: Access): string {
 /** The current users and roles, or null before the first read. */
 export const access = signal<Access | null>(null);
 
-export async function readAccess(): Promise<void> {
+let readCount = 0;
+let shownRead = 0;
+
+export async function readAccess(gone?: AbortSignal): Promise<void> {
+  const number = ++readCount;
   const [{ enabled }, { users }, { roles }] = await Promise.all([
-    requestJson<{ enabled: boolean }>("/v2/auth/enable"),
-    requestJson<{ users: readonly WireUser[] | null }>("/v2/auth/users"),
-    requestJson<{ roles: readonly WireRole[] | null }>("/v2/auth/roles"),
+    requestJson<{ enabled: boolean }>("/v2/auth/enable", { signal: gone }),
+    requestJson<{ users: readonly WireUser[] | null }>("/v2/auth/users", { signal: gone }),
+    requestJson<{ roles: readonly WireRole[] | null }>("/v2/auth/roles", { signal: gone }),
   ]);
+  if (number < shownRead) return; // a poll must not replace what a later write has read
+  shownRead = number;
   access.value = {
     isEnabled: enabled,
     users: (users ?? []).map((user) => ({

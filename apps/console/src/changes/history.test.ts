@@ -23,23 +23,24 @@ async function read(log: readonly (number | readonly [number, number])[]) {
     });
     return new Response(frames.join("") + frame("progress", { index: INDEX }));
   });
-  const { rows, startIndex, gaps } = await readPast("/a", newRows, new AbortController().signal);
-  return { indexes: rows.changes.map(({ index }) => index), startIndex, gaps };
+  const { rows, gaps } = await readPast("/a", newRows, new AbortController().signal);
+  return { indexes: rows.changes.map(({ index }) => index), gaps };
 }
 
 test.each([4_000, 3_000, 20])("keeps the changes before an evicted one at index %i", async (lost) => {
   expect(await read([[1, 5], 10, [lost, lost], 4_500])).toEqual({
     indexes: [4_500, 10],
-    startIndex: 6,
-    gaps: [{ from: lost, through: lost }],
+    gaps: [
+      { from: 1, through: 5 },
+      { from: lost, through: lost },
+    ],
   });
 });
 
-test("merges adjacent gaps, and takes only a gap from index 1 for the start of the history", async () => {
+test("merges adjacent gaps", async () => {
   expect(await read([[7, 7], [8, 9], 10])).toEqual({
     indexes: [10],
-    startIndex: 1,
     gaps: [{ from: 7, through: 9 }],
   });
-  expect(await read([[1, 4_000], 4_500])).toEqual({ indexes: [4_500], startIndex: 4_001, gaps: [] });
+  expect(await read([[1, 4_000], 4_500])).toEqual({ indexes: [4_500], gaps: [{ from: 1, through: 4_000 }] });
 });

@@ -1,11 +1,8 @@
 // Reads the changes of a key or directory as far back as the server retains them, and continues with live ones.
 
-import type { ChangeGroup } from "@kv/client";
-import { useSignal } from "@preact/signals";
-import { useEffect } from "preact/hooks";
-import { listen, streamState } from "../live/live.ts";
-import type { KeyEvent } from "../live/messages.ts";
-import { watchedDirectories } from "../live/patterns.ts";
+import { isWatched } from "../live/live.ts";
+import { readableBelow, watchedDirectories } from "../live/patterns.ts";
+import { useView } from "../live/view.ts";
 import { client, messageOf, requestJson } from "../session/api.ts";
 import { me, type Me } from "../session/me.ts";
 import { eventOf } from "../session/wire.ts";
@@ -35,96 +32,92 @@ export interface History {
   readonly problem: string | null;
 }
 
-/** Returns the last `limit` rows at or under `key`. It reads them again whenever the live stream has a gap. */
-export function useHistory(key: string, grouping: Grouping, limit: number): History {
-  const state = useSignal<History>({
-    changes: [],
-    hasOlder: false,
-    startIndex: 1,
-    gaps: [],
-    isLoading: true,
-    problem: null,
-  });
-  const reloads = useSignal(0);
-  useEffect(() => {
-    if (streamState.value === "live" && state.value.problem !== null) reloads.value++;
-  }, [streamState.value]);
-  useEffect(() => {
-    const loading = new AbortController();
-    const update = (fields: Partial<History>): void => void (state.value = { ...state.value, ...fields });
-    const newRows = (): RecentChanges => new RecentChanges(key, grouping, limit);
-    const early: KeyEvent[] = [];
-    let receive = (events: readonly KeyEvent[]): void => events.forEach((event) => early.push(event));
-    const follow = ({ rows, through, startIndex, gaps }: Past, problem: string | null): void => {
-      if (loading.signal.aborted) return;
-      const show = (): void => update({ changes: rows.changes, hasOlder: rows.isTruncated });
-      receive = (events) => {
-        const later = events.filter(({ node }) => node.modifiedIndex > through);
-        if (rows.add(later, performance.now())) show();
-      };
-      receive(early.splice(0));
-      show();
-      update({ startIndex, gaps, isLoading: false, problem });
-    };
-    listen({ restart: () => void reloads.value++, changed: (events) => receive(events) }, loading.signal);
-    update({ isLoading: true });
-    readPast(key, newRows, loading.signal).then(
-      (past) => follow(past, null),
-      (error: unknown) =>
-        loading.signal.aborted ||
-        follow({ rows: newRows(), through: 0, startIndex: 1, gaps: [] }, messageOf(error)),
-    );
-    return () => loading.abort();
-  }, [key, grouping, limit, reloads.value]);
-  return state.value;
-}
-
-/** The rows up to the index `through`. */
-interface Past {
+/** The rows up to a store index, and the gaps among them. */
+export interface Past {
   readonly rows: RecentChanges;
-  readonly through: number;
-  readonly startIndex: number;
+  readonly index: number;
   readonly gaps: readonly Gap[];
 }
 
-/** Reads backwards until the rows are full or the history ends. */
+/** Returns the last `limit` rows at or under `key`. */
+export function useHistory(key: string, grouping: Grouping, limit: number): History {
+  const id = JSON.stringify([key, grouping, limit]);
+  const { data, error } = useView<Past & { readonly id: string }>(id, {
+    read: async (signal) => ({
+      id,
+      ...(await readPast(key, () => new RecentChanges(key, grouping, limit), signal)),
+    }),
+    follow: {
+      indexOf: ({ index }) => index,
+      apply: (past, events) => (past.rows.add(events, performance.now()) ? { ...past } : past),
+    },
+    isPolled: () => isUnwatched(key),
+  });
+  const gaps = data?.gaps ?? [];
+  return {
+    changes: data?.rows.changes ?? [],
+    hasOlder: data?.rows.isTruncated === true,
+    startIndex: gaps[0]?.from === 1 ? gaps[0].through + 1 : 1,
+    gaps: gaps.filter(({ from }) => from > 1),
+    isLoading: data?.id !== id && error === null,
+    problem: error && messageOf(error),
+  };
+}
+
+/** Reports whether the stream omits some of the changes that {@link readRange} finds. */
+export function isUnwatched(key: string): boolean {
+  const directories = readableBelow(me.peek()?.read ?? [], key);
+  return directories.length === 0 || !directories.every(isWatched);
+}
+
+/** Reads the member's store index. */
+export async function readIndex(signal: AbortSignal): Promise<number> {
+  return (await requestJson<Me>("/ui/api/me", { signal })).index;
+}
+
+/** Reads backwards until the rows are full or the history ends. A gap from index 1 precedes the history. */
 export async function readPast(
   key: string,
   newRows: () => RecentChanges,
   signal: AbortSignal,
 ): Promise<Past> {
-  const { index }: Me = await requestJson("/ui/api/me", { signal });
+  const index = await readIndex(signal);
   for (let span = FIRST_SPAN; ;) {
-    const from = Math.max(1, index - span);
-    const rows = newRows();
-    const gaps: Gap[] = [];
-    let through = index;
-    for await (const message of readReadable(key, from, index, signal)) {
-      if (message.type === "gap") {
-        const adjacent = gaps.at(-1)?.through === message.from - 1 ? gaps.pop() : undefined;
-        gaps.push({ from: adjacent?.from ?? message.from, through: message.through });
-      }
-      if (message.type !== "changes") continue;
-      rows.add(message.events.map(eventOf), null);
-      through = Math.max(through, message.index);
-      if (message.index >= index) break;
-    }
-    const start = gaps[0]?.from === 1 ? gaps.shift() : undefined;
-    if (from === 1 || rows.isTruncated) return { rows, through, startIndex: (start?.through ?? 0) + 1, gaps };
+    const [from, rows] = [Math.max(1, index - span), newRows()];
+    const gaps = await readRange(key, from, index, rows, signal);
+    if (from === 1 || rows.isTruncated) return { rows, index, gaps };
     // A gap at the first index is either the start of the history or one evicted change with older ones before it.
     span = gaps[0]?.from === from ? index : span * SPAN_FACTOR;
   }
 }
 
-/** Reads the readable directories at or under `key`. Without any, the user may still read the key itself. */
-function readReadable(
+/** Adds the changes of the readable directories at or under `key` to `rows`, and returns the gaps. */
+export async function readRange(
   key: string,
   from: number,
   through: number,
+  rows: RecentChanges,
   signal: AbortSignal,
-): AsyncIterable<ChangeGroup> {
-  const directories = watchedDirectories(me.value?.read ?? [], key);
+): Promise<readonly Gap[]> {
+  const gaps: Gap[] = [];
+  if (from > through) return gaps;
+  const directories = watchedDirectories(me.peek()?.read ?? [], key);
+  // Without a readable directory, the user may still read the key itself.
   const recursive = directories.length > 0;
-  const keys = (recursive ? directories : [key]).map((one) => `${one}/`);
-  return client().changesThrough(keys, through, { from, recursive, hidden: false, signal });
+  const keys = recursive ? directories.map((one) => `${one}/`) : [key || "/"];
+  for await (const group of client().changesThrough(keys, through, {
+    from,
+    recursive,
+    hidden: false,
+    signal,
+  })) {
+    if (group.type === "gap") {
+      const adjacent = gaps.at(-1)?.through === group.from - 1 ? gaps.pop() : undefined;
+      gaps.push({ from: adjacent?.from ?? group.from, through: group.through });
+      continue;
+    }
+    rows.add(group.events.map(eventOf), null);
+    if (group.index >= through) break;
+  }
+  return gaps;
 }

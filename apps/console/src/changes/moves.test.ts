@@ -1,6 +1,5 @@
-import { afterEach, beforeEach, expect, test } from "vitest";
+import { expect, test } from "vitest";
 import type { KeyEvent } from "../live/messages.ts";
-import { changesBelow, clearFeed, feedListener, leaveStream } from "./feed.ts";
 import { RecentChanges, type Grouping } from "./recent.ts";
 
 const at = (key: string, index: number) => ({ key, createdIndex: index, modifiedIndex: index });
@@ -14,13 +13,6 @@ const created = (key: string, fields: object = { value: "x" }): KeyEvent => ({
   node: { ...at(key, 8), ...fields },
 });
 
-// Test files share the feed's module.
-for (const hook of [beforeEach, afterEach])
-  hook(() => {
-    leaveStream();
-    clearFeed();
-  });
-
 function kinds(events: readonly KeyEvent[], key = "", grouping: Grouping = "each"): string[] {
   const rows = new RecentChanges(key, grouping, 10);
   rows.add(events, null);
@@ -33,13 +25,13 @@ test.each([
   ["/app/~value", "/app/~value/~value"],
 ])("shows a move from %s to %s as one row, and nowhere as a deletion", (from, to) => {
   const events = [deleted(from), created(to)];
-  feedListener.changed(events);
+  const latest = new RecentChanges("", "latest", 10);
+  latest.add(events, null);
 
   expect(kinds(events)).toEqual(["moved"]);
   expect(kinds(events, `${from}/db`)).toEqual([]);
   expect(kinds(events, "", "removals")).toEqual([]);
-  expect(changesBelow("", 1)).toMatchObject([{ key: to, kind: "moved", before: "x", after: "x" }]);
-  expect(changesBelow("", 10).map(({ kind }) => kind)).not.toContain("deleted");
+  expect(latest.changes).toMatchObject([{ key: to, kind: "moved", before: "x", after: "x" }]);
 });
 
 test.each<[string, KeyEvent, KeyEvent]>([

@@ -2,7 +2,7 @@
 
 import { isOwned } from "../holders/ownership.ts";
 import { isRemoval } from "../keys/names.ts";
-import { isAtOrBelow } from "../keys/path.ts";
+import { isAtOrBelow, isHidden } from "../keys/path.ts";
 import type { KeyEvent } from "../live/messages.ts";
 import { changeOf, type Change } from "./feed.ts";
 import { joinMoves } from "./moves.ts";
@@ -20,6 +20,8 @@ export type Row = Change & { readonly id: string };
 export class RecentChanges {
   /** Whether older rows were dropped. */
   isTruncated = false;
+  /** The index of the last event added. Earlier events are ignored, so a read and the stream may overlap. */
+  index = 0;
   readonly #rows = new Map<string, Row>();
   readonly #key: string;
   readonly #grouping: Grouping;
@@ -38,7 +40,9 @@ export class RecentChanges {
 
   /** Adds the events that concern the key, and returns whether there were any. See {@link Change} for `atMs`. */
   add(events: readonly KeyEvent[], atMs: number | null): boolean {
-    const selected = joinMoves(events).filter((event) => this.#selects(event));
+    const later = events.filter(({ node }) => node.modifiedIndex > this.index);
+    this.index = later.at(-1)?.node.modifiedIndex ?? this.index;
+    const selected = joinMoves(later).filter((event) => this.#selects(event));
     for (const event of selected) {
       const change = changeOf(event, atMs);
       const id = rowId(change, this.#key, this.#grouping);
@@ -58,7 +62,8 @@ export class RecentChanges {
     const { key = "" } = event.node;
     if (this.#grouping === "removals" && (!isRemoval(event) || isOwned(event.prevNode ?? event.node)))
       return false;
-    return isAtOrBelow(key, this.#key) || (isRemoval(event) && isAtOrBelow(this.#key, key));
+    if (isAtOrBelow(key, this.#key)) return !isHidden(key.slice(this.#key.length));
+    return isRemoval(event) && isAtOrBelow(this.#key, key);
   }
 }
 

@@ -1,7 +1,7 @@
 // Polls the cluster status and keeps recent samples for the charts.
 
-import { signal } from "@preact/signals";
-import { route } from "../route.ts";
+import { computed, signal } from "@preact/signals";
+import { View } from "../live/view.ts";
 import { messageOf, requestJson } from "../session/api.ts";
 import { me } from "../session/me.ts";
 import { maximumLag, memberName, type ClusterView } from "./view.ts";
@@ -23,36 +23,28 @@ export interface Sample {
 
 /** Null before the first response. */
 export const cluster = signal<ClusterView | null>(null);
+const view = new View<void>();
+
 /** The last poll's error, or null if it succeeded. */
-export const clusterProblem = signal<string | null>(null);
+export const clusterProblem = computed(() => view.state.value.error && messageOf(view.state.value.error));
 export const samples = signal<readonly Sample[]>([]);
 
-/** Starts polling. */
-export function watchCluster(): void {
-  let polledAtMs = Number.NEGATIVE_INFINITY;
-  let isPolling = false;
-  const poll = async (): Promise<void> => {
-    const pauseMs = route.peek().page === "cluster" ? POLL_INTERVAL_MS : BACKGROUND_POLL_INTERVAL_MS;
-    if (
-      document.hidden ||
-      me.peek()?.isGateway === true ||
-      isPolling ||
-      performance.now() - polledAtMs < pauseMs - 50
-    )
-      return;
-    polledAtMs = performance.now();
-    isPolling = true;
-    try {
-      add(await requestJson("/ui/api/cluster", { timeoutMs: RESPONSE_TIMEOUT_MS }));
-      clusterProblem.value = null;
-    } catch (error) {
-      clusterProblem.value = messageOf(error);
-    } finally {
-      isPolling = false;
-    }
-  };
-  setInterval(() => void poll(), POLL_INTERVAL_MS / 2);
-  void poll();
+/** Polls, at the pace that the current page needs. */
+export function watchCluster(isShown: boolean): void {
+  void view.open({
+    async read(gone) {
+      // Naming the endpoint turns off retries, so that a hung member is reported after one timeout.
+      if (me.peek()?.isGateway !== true)
+        add(
+          await requestJson("/ui/api/cluster", {
+            signal: gone,
+            timeoutMs: RESPONSE_TIMEOUT_MS,
+            endpoint: location.origin,
+          }),
+        );
+    },
+    pauseMs: () => (isShown ? POLL_INTERVAL_MS : BACKGROUND_POLL_INTERVAL_MS),
+  });
 }
 
 function add(found: ClusterView): void {

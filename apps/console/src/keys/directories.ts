@@ -1,20 +1,25 @@
-// Caches the directories that the user has opened, and updates them from watch events.
+// The views of the directories that are open in the tree or selected.
 
 import { signal } from "@preact/signals";
-import { readWithChanges, type ChangeListener } from "../live/live.ts";
-import type { KeyEvent } from "../live/messages.ts";
+import { isWatched } from "../live/live.ts";
+import type { EventNode, KeyEvent } from "../live/messages.ts";
+import { View } from "../live/view.ts";
 import { Code, isCode, messageOf, requestJson } from "../session/api.ts";
 import { me, readableForm } from "../session/me.ts";
 import { isRemoval, Names } from "./names.ts";
-import { encodeKey, isAtOrBelow, isHidden, nameOf, parentOf } from "./path.ts";
+import { encodeKey, isAtOrBelow, nameOf, parentOf } from "./path.ts";
 
-/** A loaded or loading directory. */
-export interface Directory {
+/** The entries of a directory. One that does not exist has none. */
+interface Listing {
   readonly names: Names;
   /** Value previews by name. Null for a large directory. */
   readonly beginnings: Map<string, string> | null;
-  /** The listing includes all changes up to this store index. */
+  /** The store index at which the directory was read. */
   readonly index: number;
+}
+
+/** A loaded or loading directory. */
+export interface Directory extends Listing {
   /** The read error, if any. */
   readonly problem: string | null;
   readonly isLoading: boolean;
@@ -24,100 +29,49 @@ export interface Directory {
 export const PREVIEW_UNITS = 200;
 /** Directories with more entries have no previews. */
 const PREVIEWS_MAX = 200;
-const NOTHING: Directory = {
-  names: new Names([]),
-  beginnings: null,
-  index: 0,
-  problem: null,
-  isLoading: false,
-};
-const known = new Map<string, Directory>();
-const reads = new Map<string, AbortController>();
+const NOTHING: Listing = { names: new Names([]), beginnings: null, index: Number.POSITIVE_INFINITY };
 
-/** Incremented whenever a result of {@link directory} changes. */
-export const directoriesVersion = signal(0);
+const views = signal<ReadonlyMap<string, View<Listing>>>(new Map());
 
-/** Returns a cached directory. */
+/** Returns a directory if it is open. */
 export function directory(key: string): Directory | undefined {
-  return known.get(key);
+  const state = views.value.get(key)?.state.value;
+  if (state === undefined) return undefined;
+  const { data, error } = state;
+  return { ...(data ?? NOTHING), problem: error && messageOf(error), isLoading: (data ?? error) === null };
 }
 
-/** Loads a directory unless it is already cached. */
-export function openDirectory(key: string): void {
-  const there = known.get(key);
-  if (there === undefined || (there.problem !== null && !there.isLoading)) void read(key);
+/** Opens these directories, and closes the others. */
+export function keepDirectories(keys: ReadonlySet<string>): void {
+  const before = views.peek();
+  for (const [key, view] of before) if (!keys.has(key)) view.close();
+  views.value = new Map([...keys].map((key) => [key, before.get(key) ?? open(key)]));
 }
 
-/** Reloads a cached directory whose changes may have been missed. */
-export function refreshDirectory(key: string): void {
-  if (known.has(key)) void read(key);
+function open(key: string): View<Listing> {
+  return new View<Listing>({
+    read: (gone) => read(key, gone),
+    follow: { indexOf: ({ index }) => index, apply: (listing, events) => applyAll(listing, key, events) },
+    isPolled: () => !isWatched(key),
+  });
 }
 
-/** Reloads the directories that failed to load, for example while the server was down. */
-export function retryDirectories(): void {
-  for (const [key, { problem, isLoading }] of known) if (problem !== null && !isLoading) void read(key);
-}
-
-/** Evicts a directory and its descendants from the cache. */
-export function forgetDirectories(key: string): void {
-  for (const one of known.keys()) {
-    if (!isAtOrBelow(one, key)) continue;
-    known.delete(one);
-    reads.get(one)?.abort();
-  }
-  directoriesVersion.value = directoriesVersion.peek() + 1;
-}
-
-/** Applies watch events to the cache. */
-export const directoriesListener: ChangeListener = {
-  restart(index) {
-    // Also reload if the cached index is ahead of the server's, which means that the server lost that
-    // history.
-    for (const [key, { isLoading, index: seen }] of known) if (!isLoading && seen !== index) void read(key);
-  },
-  changed(events) {
-    let hasChanged = false;
-    for (const event of events) if (apply(event)) hasChanged = true;
-    if (hasChanged) directoriesVersion.value = directoriesVersion.peek() + 1;
-  },
-};
-
-async function read(key: string): Promise<void> {
-  reads.get(key)?.abort();
-  const reading = new AbortController();
-  reads.set(key, reading);
-  // Allocate a separate Names, because events that arrive during the read mutate it.
-  const before = known.get(key) ?? { ...NOTHING, names: new Names([]) };
-  put(key, { ...before, problem: null, isLoading: true });
-  try {
-    const found = await readUpToDate(key, reading.signal);
-    if (found === null) forgetDirectories(key);
-    else put(key, found);
-  } catch (error) {
-    if (reading.signal.aborted) return;
-    if (isCode(error, Code.KeyNotFound)) forgetDirectories(key);
-    // Keep the previous listing. A failed read does not mean that the directory changed.
-    else put(key, { ...before, problem: messageOf(error), isLoading: false });
-  } finally {
-    if (reads.get(key) === reading) reads.delete(key);
-  }
-}
-
-/** Returns null if the key is a file. */
-async function readUpToDate(key: string, gone: AbortSignal): Promise<Directory | null> {
+async function read(key: string, gone: AbortSignal): Promise<Listing> {
   const form = readableForm(key);
   if (form === null) return { ...NOTHING, names: new Names(namesInPatterns(key)) };
-  const { found, changes } = await readWithChanges(async () => {
-    const listed: { index: number; names: string[] | null; beginnings: (string | null)[] | null } =
-      await requestJson(`/ui/api/names${encodeKey(form)}`, { signal: gone });
-    return listed;
-  }, gone);
-  if (found.names === null) return null;
-  const { names, index, beginnings } = found;
-  const texts = beginnings?.flatMap((text, at) => (text === null ? [] : [[names[at] ?? "", text] as const]));
-  const now = { ...NOTHING, names: new Names(names), beginnings: texts ? new Map(texts) : null, index };
-  for (const event of changes) applyTo(now, key, event);
-  return now;
+  const found = await requestJson<{
+    index: number;
+    names: string[] | null;
+    beginnings?: (string | null)[] | null;
+  }>(`/ui/api/names${encodeKey(form)}`, { signal: gone }).catch((error: unknown) => {
+    if (!isCode(error, Code.KeyNotFound, Code.NotDirectory)) throw error;
+    return { index: error.index ?? 0, names: null, beginnings: [] };
+  });
+  const { names, index, beginnings = [] } = found;
+  const texts = beginnings?.flatMap((text, at) =>
+    text === null ? [] : [[names?.[at] ?? "", text] as const],
+  );
+  return { names: new Names(names ?? []), beginnings: texts ? new Map(texts) : null, index };
 }
 
 /** Derives entries for an unreadable directory from the user's read patterns under it. */
@@ -133,48 +87,38 @@ export function namesInPatterns(key: string): readonly string[] {
   return [...shown].filter((name) => !name.endsWith("*") && name !== "" && !shown.has(`${name}/`));
 }
 
-function put(key: string, found: Directory): void {
-  known.set(key, found);
-  directoriesVersion.value = directoriesVersion.peek() + 1;
-}
-
-/** @returns whether a cached directory changed. */
-function apply(event: KeyEvent): boolean {
-  const key = event.node.key ?? "";
-  if (isHidden(key)) return false;
+function applyAll(listing: Listing, key: string, events: readonly KeyEvent[]): Listing | null {
   let hasChanged = false;
-  // A write creates parent directories implicitly, without events for them.
-  for (let below = key; below !== ""; below = parentOf(below)) {
-    const above = parentOf(below);
-    const parent = known.get(above);
-    if (parent === undefined || !applyTo(parent, above, event)) continue;
-    hasChanged = true;
-    // Drop previews once the directory is large, or every change would render thousands of lines.
-    if (parent.beginnings !== null && parent.names.count > PREVIEWS_MAX)
-      known.set(above, { ...parent, beginnings: null });
+  for (const event of events) {
+    const changed = event.node.key ?? "";
+    if (isRemoval(event) && isAtOrBelow(key, changed)) return null;
+    if (changed !== key && isAtOrBelow(changed, key) && apply(listing, changed.slice(key.length + 1), event))
+      hasChanged = true;
   }
-  if (isRemoval(event) || event.node.dir !== true) {
-    for (const [one, { index }] of known) {
-      if (one !== "" && isAtOrBelow(one, key) && event.node.modifiedIndex > index) known.delete(one);
-    }
-  }
-  return hasChanged;
+  // Drop previews once the directory is large, or every change would render thousands of lines.
+  const beginnings = listing.names.count > PREVIEWS_MAX ? null : listing.beginnings;
+  return hasChanged ? { ...listing, beginnings } : listing;
 }
 
-function applyTo({ names, beginnings, index }: Directory, parent: string, event: KeyEvent): boolean {
-  const key = event.node.key ?? "";
-  if (event.node.modifiedIndex <= index || key === parent || !isAtOrBelow(key, parent) || isHidden(key))
-    return false;
-  const rest = key.slice(parent.length + 1);
+/** `rest` is the event's key relative to the directory. Returns whether the listing has changed. */
+function apply({ names, beginnings }: Listing, rest: string, event: KeyEvent): boolean {
+  if (rest.startsWith("_")) return false;
   const isOwn = !rest.includes("/");
   if (isRemoval(event)) {
     beginnings?.delete(rest);
     return isOwn && names.remove(rest);
   }
+  // A write creates parent directories implicitly, without events for them.
   if (!isOwn) return names.put(rest.slice(0, rest.indexOf("/")), true);
-  const { dir, valueBase64, value = valueBase64 && "(binary)" } = event.node;
-  if (value !== undefined) beginnings?.set(rest, value.slice(0, PREVIEW_UNITS));
-  return names.put(rest, dir === true) || (beginnings !== null && value !== undefined);
+  const preview = previewOf(event.node);
+  if (preview === undefined) beginnings?.delete(rest);
+  else beginnings?.set(rest, preview);
+  return names.put(rest, event.node.dir === true) || beginnings !== null;
+}
+
+/** Returns the start of a file's value. */
+export function previewOf({ valueBase64, value }: EventNode): string | undefined {
+  return valueBase64 === undefined ? value?.slice(0, PREVIEW_UNITS) : "(binary)";
 }
 
 /** Reports whether a key is a directory, or null if unknown. */
@@ -183,6 +127,6 @@ export function isKnownDirectory(key: string): boolean | null {
   const parent = parentOf(key);
   // The entries were derived from permissions, and `/web*` may match a file or nothing at all.
   if (readableForm(parent) === null) return null;
-  const names = known.get(parent)?.names;
+  const names = directory(parent)?.names;
   return names?.has(nameOf(key)) === true ? names.isDirectory(nameOf(key)) : null;
 }

@@ -8,14 +8,13 @@ import { mayWrite, readableForm } from "../session/me.ts";
 import { TransferButtons } from "../transfer/buttons.tsx";
 import { CreateDialog } from "./create-dialog.tsx";
 import { DeleteDirectoryDialog } from "./delete-dialog.tsx";
-import { directoriesVersion, directory } from "./directories.ts";
+import { directory } from "./directories.ts";
 import { Entries } from "./entries.tsx";
 import { CommandHint, HistoryLink, Path } from "./heading.tsx";
 
 type DialogKind = "key" | "directory" | "delete";
 
 export function DirectoryView({ path }: { readonly path: string }) {
-  void directoriesVersion.value;
   const dialog = useSignal<DialogKind | null>(null);
   const found = directory(path);
   const isWritable = mayWrite(`${path}/new`);

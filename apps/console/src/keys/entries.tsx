@@ -1,14 +1,15 @@
 // The table of a directory's entries with value previews, in pages if the directory is large.
 
 import { useSignal } from "@preact/signals";
-import { useEffect } from "preact/hooks";
-import { lastChange } from "../changes/feed.ts";
+import { isWatched } from "../live/live.ts";
+import type { KeyEvent } from "../live/messages.ts";
+import { useView } from "../live/view.ts";
 import { Problem } from "../parts/problem.tsx";
 import { Pager } from "../parts/table.tsx";
 import { linkTo } from "../route.ts";
-import { PREVIEW_UNITS, type Directory } from "./directories.ts";
+import { messageOf } from "../session/api.ts";
+import { PREVIEW_UNITS, previewOf, type Directory } from "./directories.ts";
 import { readNodes, type ReadResult } from "./value.ts";
-import { describeError } from "./writes.ts";
 import { visible, visibleStart } from "../parts/whitespace.ts";
 
 /** One transaction reads a page's values, and a transaction has at most 128 reads. */
@@ -32,31 +33,34 @@ function Pages({ path, found }: Props) {
   const chosen = useSignal(0);
   const start = Math.min(chosen.value, count);
   const rows = namesBetween(found, start, Math.min(count, start + PAGE_ROWS));
-  const read = useSignal<ReadResult | null>(null);
-  const problem = useSignal<string | null>(null);
-  useEffect(() => {
-    const reading = new AbortController();
-    const keys = rows.filter((name) => !found.names.isDirectory(name)).map((name) => `${path}/${name}`);
-    problem.value = null;
-    readNodes(keys, reading.signal).then(
-      (result) => (read.value = result),
-      (error: unknown) => reading.signal.aborted || (problem.value = describeError(error)),
-    );
-    return () => reading.abort();
-  }, [rows.join("/")]);
+  const keys = rows.filter((name) => !found.names.isDirectory(name)).map((name) => `${path}/${name}`);
+  const { data, error } = useView<ReadResult>(JSON.stringify(keys), {
+    read: (signal) => readNodes(keys, signal),
+    follow: { indexOf: ({ index }) => index, apply: (read, events) => withEvents(read, keys, events) },
+    isPolled: () => !isWatched(path),
+  });
   const preview = (name: string): string | undefined => {
-    const key = `${path}/${name}`;
-    const change = lastChange(key);
-    if (change !== undefined && change.index > (read.value?.index ?? 0)) return change.after ?? undefined;
-    return read.value?.nodes.find((node) => node.key === key)?.value;
+    const node = data?.nodes.find(({ key }) => key === `${path}/${name}`);
+    return node && previewOf(node);
   };
   return (
     <>
       <Pager start={start} size={PAGE_ROWS} total={count} onChange={(to) => (chosen.value = to)} />
-      <Problem text={problem.value && `Failed to read the values: ${problem.value}`} />
+      <Problem text={error && `Failed to read the values: ${messageOf(error)}`} />
       <Table path={path} found={found} rows={rows} preview={preview} />
     </>
   );
+}
+
+/** Replaces the nodes of `keys` that have changed. A deleted key needs no value, because it loses its row. */
+function withEvents(read: ReadResult, keys: readonly string[], events: readonly KeyEvent[]): ReadResult {
+  const wanted = new Set<string | undefined>(keys);
+  const changed = events.map(({ node }) => node).filter(({ key }) => wanted.has(key));
+  if (changed.length === 0) return read;
+  return {
+    ...read,
+    nodes: [...new Map([...read.nodes, ...changed].map((node) => [node.key, node])).values()],
+  };
 }
 
 function Table(

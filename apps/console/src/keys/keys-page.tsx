@@ -1,6 +1,6 @@
 // The Keys page: the tree, the selected key, and recent changes in its directory.
 
-import { changesBelow, emptyFeedText } from "../changes/feed.ts";
+import { changesBelow, changesNote } from "../changes/session-changes.ts";
 import { ChangeLine } from "../changes/change-line.tsx";
 import { Button } from "../parts/button.tsx";
 import { Problem } from "../parts/problem.tsx";
@@ -79,14 +79,14 @@ function Content({ now }: { readonly now: Shown }) {
 
 function LivePanel({ directory }: { readonly directory: string }) {
   const changes = changesBelow(directory, LIVE_LIMIT);
+  const note = changesNote(changes.length === 0);
   return (
     <aside class="live" aria-label="Changes">
       <h2>
         Changes in <a href={linkTo("changes", directory)}>{visibleKey(directory || "/")}</a>
       </h2>
-      {changes.length === 0 ? (
-        <p class="note">{emptyFeedText()}</p>
-      ) : (
+      {note !== null && <p class="note">{note}</p>}
+      {changes.length > 0 && (
         <ul class="changes">
           {changes.map((change) => (
             <ChangeLine key={change.key} change={change} below={directory} />

@@ -1,9 +1,10 @@
 // Tests the selected key's state against a stubbed fetch.
 
-import { afterEach, expect, test, vi } from "vitest";
+import { afterEach, beforeEach, expect, test, vi } from "vitest";
+import { deliver, restartViews } from "../live/view.ts";
 import { me } from "../session/me.ts";
-import { directoriesListener, directory, forgetDirectories, openDirectory } from "./directories.ts";
-import { refresh, show, shown, shownListener } from "./shown.ts";
+import { directory, keepDirectories } from "./directories.ts";
+import { refresh, show, shown } from "./shown.ts";
 
 const baseUser = {
   kind: "user",
@@ -19,8 +20,13 @@ const set = (key: string, modifiedIndex: number) => ({
   node: { key, value: "1", modifiedIndex, createdIndex: modifiedIndex },
 });
 
+beforeEach(() => {
+  vi.stubGlobal("document", { hidden: false });
+  restartViews(0);
+});
 afterEach(() => {
-  forgetDirectories("");
+  keepDirectories(new Set());
+  show("");
   vi.unstubAllGlobals();
 });
 
@@ -41,10 +47,11 @@ test.each([
     if (!isAllowed(requested)) return Response.json({ errorCode: 110, message: "refused" }, { status: 401 });
     const names = requested.startsWith("/config/web") ? null : ["web"];
     if (listed !== undefined) return Response.json({ index: 1, names, beginnings: null });
-    return Response.json({ ok: true, index: 1, reads: [set(requested, 1).node], writes: [] });
+    const node = names === null ? set(requested, 1).node : { key: "/config", dir: true };
+    return Response.json({ ok: true, index: 1, reads: [node], writes: [] });
   });
   me.value = { ...baseUser, read: [pattern] };
-  openDirectory("/config");
+  keepDirectories(new Set(["/config"]));
   await expect.poll(() => directory("/config")?.isLoading).not.toBe(true);
 
   show(key);
@@ -53,44 +60,53 @@ test.each([
   expect(shown.value).toMatchObject({ kind, key });
 });
 
-test("events during a directory load do not leak into other directories", () => {
+/** Opens `/a` on a server that lists `names` at index 1. */
+async function openListing(names: readonly string[]): Promise<void> {
   vi.stubGlobal("location", { href: "http://127.0.0.1:1/ui/" });
-  vi.stubGlobal("fetch", () => new Promise(() => {}));
+  vi.stubGlobal("fetch", async (url: string) =>
+    Response.json(
+      url.includes("/names/")
+        ? { index: 1, names, beginnings: names }
+        : { ok: true, index: 1, reads: [{ key: "/a", dir: true }], writes: [] },
+    ),
+  );
   me.value = { ...baseUser, read: ["/*"] };
-  openDirectory("/a");
-  directoriesListener.changed([set("/a/x", 2)]);
-  openDirectory("/b");
+  keepDirectories(new Set(["/a", "/b"]));
+  await expect.poll(() => directory("/b")?.isLoading).toBe(false);
+}
 
-  expect([directory("/a")?.names.count, directory("/b")?.names.count]).toEqual([1, 0]);
+test("an event changes only its directory, and a hidden key only creates its parents", async () => {
+  await openListing([]);
+
+  deliver([set("/a/x", 2), set("/a/_y", 3), set("/a/z/_y", 4)]);
+
+  expect([directory("/a")?.names.count, directory("/b")?.names.count]).toEqual([2, 0]);
+  expect(directory("/a")?.names.isDirectory("z")).toBe(true);
 });
 
 test("drops value previews when a directory grows large", async () => {
-  vi.stubGlobal("location", { href: "http://127.0.0.1:1/ui/" });
-  vi.stubGlobal("fetch", async () => Response.json({ index: 1, names: [], beginnings: [] }));
-  me.value = { ...baseUser, read: ["/*"] };
-  openDirectory("/a");
-  await expect.poll(() => directory("/a")?.isLoading).toBe(false);
+  await openListing([]);
   const events = Array.from({ length: 201 }, (_, i) => set(`/a/${i}`, i + 2));
 
-  directoriesListener.changed(events.slice(0, 200));
+  deliver(events.slice(0, 200));
   expect(directory("/a")?.beginnings?.size).toBe(200);
-  directoriesListener.changed(events.slice(200));
+  deliver(events.slice(200));
   expect([directory("/a")?.beginnings, directory("/a")?.names.count]).toEqual([null, 201]);
 });
 
 test("shows a directory again after it is deleted and recreated", async () => {
-  vi.stubGlobal("location", { href: "http://127.0.0.1:1/ui/" });
-  vi.stubGlobal("fetch", async () => Response.json({ index: 9, names: ["x"], beginnings: ["1"] }));
-  me.value = { ...baseUser, read: ["/*"] };
-  const removal = { action: "delete", node: { key: "/again", dir: true, modifiedIndex: 2, createdIndex: 1 } };
-  show("/again");
+  await openListing(["x"]);
+  const removal = (modifiedIndex: number) => ({
+    action: "delete",
+    node: { key: "/a", dir: true, modifiedIndex, createdIndex: 1 },
+  });
+  show("/a");
   await refresh();
 
-  shownListener.changed([removal]);
+  deliver([removal(2)]);
   expect(shown.value.kind).toBe("missing");
-  shownListener.changed([set("/again/x", 3)]);
-  await expect.poll(() => shown.value.kind).toBe("directory");
-
-  shownListener.changed([removal, set("/again/x", 4)]);
-  await expect.poll(() => shown.value.kind).toBe("directory");
+  deliver([set("/a/x", 3)]);
+  expect(shown.value.kind).toBe("directory");
+  deliver([removal(4), set("/a/x", 5)]);
+  expect(shown.value.kind).toBe("directory");
 });

@@ -2,11 +2,11 @@
 
 import { computed, signal, useComputed, useSignal } from "@preact/signals";
 import { useEffect, useRef } from "preact/hooks";
-import { touchedAt } from "../changes/feed.ts";
+import { touchedAt } from "../changes/session-changes.ts";
 import { Icon } from "../parts/icon.tsx";
 import { number } from "../parts/format.ts";
 import { goTo } from "../route.ts";
-import { directoriesVersion, directory, openDirectory } from "./directories.ts";
+import { directory } from "./directories.ts";
 import { drafts, hasChanged } from "./drafts.ts";
 import { Layout, type Run } from "./layout.ts";
 import { nameOf, parentOf } from "./path.ts";
@@ -21,10 +21,7 @@ export const openKeys = signal<ReadonlySet<string>>(new Set());
 /** The key that has the keyboard cursor. */
 const active = signal("");
 
-const layout = computed(() => {
-  void directoriesVersion.value;
-  return new Layout(openKeys.value, (key) => directory(key)?.names);
-});
+const layout = computed(() => new Layout(openKeys.value, (key) => directory(key)?.names));
 
 /** Expands or collapses a directory. */
 function toggle(key: string, isOpen: boolean = !openKeys.value.has(key)): void {
@@ -33,7 +30,6 @@ function toggle(key: string, isOpen: boolean = !openKeys.value.has(key)): void {
   if (isOpen) next.add(key);
   else next.delete(key);
   openKeys.value = next;
-  if (isOpen) openDirectory(key);
 }
 
 /** Expands all ancestors of a key. */

@@ -2,7 +2,7 @@
 
 import { formatSize } from "@kv/shared/size";
 import { signal, useSignal } from "@preact/signals";
-import { useEffect, useMemo } from "preact/hooks";
+import { useMemo } from "preact/hooks";
 import { Button } from "../parts/button.tsx";
 import { copy } from "../parts/clipboard.ts";
 import { download, pickFile } from "../parts/files.ts";
@@ -96,10 +96,6 @@ function Expiry({ value }: { readonly value: StoredValue }) {
   void now.value;
   const left = ttlOf(value) ?? 0;
   const isOver = (value.expiresAtMs ?? 0) <= now.value;
-  // Reload at expiry, because a TTL refresh produces no watch event.
-  useEffect(() => {
-    if (isOver) void refresh();
-  }, [isOver]);
   return <li class="expiry">{isOver ? "Expiring" : `TTL ${clock(left)}`}</li>;
 }
 

@@ -1,8 +1,10 @@
-// Tests event retention against a mocked stream.
+// Tests when views read and when the tab is live, against a mocked stream.
 
-import { beforeEach, expect, test, vi } from "vitest";
-import { readWithChanges, startLive } from "./live.ts";
-import type { FromStream, KeyEvent } from "./messages.ts";
+import { ClientError } from "@kv/client";
+import { beforeEach, expect, onTestFinished, test, vi } from "vitest";
+import { liveness, startLive } from "./live.ts";
+import type { FromStream } from "./messages.ts";
+import { clearViews, View } from "./view.ts";
 
 const stream = vi.hoisted((): { send: (message: FromStream) => void } => ({ send: () => undefined }));
 vi.mock("./connection.ts", () => ({
@@ -14,30 +16,101 @@ vi.mock("./connection.ts", () => ({
 
 beforeEach(() => {
   vi.useFakeTimers();
+  vi.stubGlobal("document", { hidden: false });
   startLive();
-  stream.send({ type: "start", index: 0, directories: [""] });
+  start(10);
   return () => vi.useRealTimers();
 });
 
-function change(index: number, value: string): KeyEvent {
-  return { action: "set", node: { key: "/a", value, modifiedIndex: index, createdIndex: index } };
+function start(index: number): void {
+  stream.send({ type: "start", index, directories: [""] });
+  stream.send({ type: "state", state: "live" });
 }
 
-test.each([
-  ["many", 2_500, "1", 500],
-  ["long", 3, "x".repeat(6_000_000), 1],
-])("evicts the oldest of %s events and repeats reads that predate them", async (_, count, value, gone) => {
-  const events = Array.from({ length: count }, (_event, at) => change(at + 1, value));
-  stream.send({ type: "events", events });
-  await vi.runAllTimersAsync();
-  const responses = [gone - 1, gone].values();
+function sendEvents(...indexes: readonly number[]): void {
+  const nodes = indexes.map((index) => ({ key: "/a", modifiedIndex: index, createdIndex: index }));
+  stream.send({ type: "events", events: nodes.map((node) => ({ action: "set", node })) });
+}
 
-  const reading = readWithChanges(
-    async () => ({ index: responses.next().value ?? Number.NaN }),
-    new AbortController().signal,
-  );
-  await vi.runAllTimersAsync();
+/** Opens a view whose data is the index of its read, followed by those of the events that it has applied. */
+function openView() {
+  const reads: PromiseWithResolvers<readonly number[]>[] = [];
+  const view = new View<readonly number[]>({
+    read() {
+      const read = Promise.withResolvers<readonly number[]>();
+      reads.push(read);
+      return read.promise;
+    },
+    follow: {
+      indexOf: ([index = 0]) => index,
+      apply: (data, events) => [...data, ...events.map(({ node }) => node.modifiedIndex)],
+    },
+    isPolled: () => false,
+  });
+  onTestFinished(() => view.close());
+  const respond = async (index: number): Promise<void> => {
+    reads.at(-1)?.resolve([index]);
+    await vi.advanceTimersByTimeAsync(0);
+  };
+  return { reads, respond, data: () => view.state.value.data };
+}
 
-  const { found, changes } = await reading;
-  expect([found.index, changes.length]).toEqual([gone, count - gone]);
+test("applies exactly the events after a read, also those that arrive before its response", async () => {
+  const { respond, data } = openView();
+  sendEvents(11, 12);
+  await vi.advanceTimersByTimeAsync(200);
+  await respond(11);
+  sendEvents(13);
+  await vi.advanceTimersByTimeAsync(200);
+
+  expect([data(), liveness.value]).toEqual([[11, 12, 13], "live"]);
+});
+
+test("is not live until a view has read a state that is as new as the stream's start", async () => {
+  const { respond, data } = openView();
+  await respond(10);
+
+  start(20);
+  expect(liveness.value).toBe("updating");
+  await respond(19);
+  await vi.advanceTimersByTimeAsync(1_000);
+  expect(liveness.value).toBe("updating");
+  await respond(20);
+
+  expect([data(), liveness.value]).toEqual([[20], "live"]);
+});
+
+test("keeps the data after a failed read, and is not live until a retry succeeds", async () => {
+  const { reads, respond, data } = openView();
+  await respond(10);
+  start(20);
+  reads.at(-1)?.reject(new ClientError("E_CONNECTION", "reset"));
+  await vi.advanceTimersByTimeAsync(3_000);
+  expect([data(), liveness.value]).toEqual([[10], "updating"]);
+
+  await respond(20);
+  expect([data(), liveness.value]).toEqual([[20], "live"]);
+});
+
+test("shows the next user neither the previous user's data nor a late response", async () => {
+  const { reads, respond, data } = openView();
+  await respond(10);
+  start(10);
+  const late = reads.at(-1);
+
+  clearViews();
+  late?.resolve([10]);
+  await vi.advanceTimersByTimeAsync(0);
+
+  expect(data()).toBe(null);
+});
+
+test("stays live between progress reports, but not for ten seconds of silence", async () => {
+  await vi.advanceTimersByTimeAsync(6_000);
+  expect(liveness.value).toBe("live");
+  await vi.advanceTimersByTimeAsync(3_000);
+  expect(liveness.value).toBe("broken");
+
+  stream.send({ type: "state", state: "live" });
+  expect(liveness.value).toBe("live");
 });

@@ -32,8 +32,8 @@ export class ChangeStream {
     this.#listeners.add(listener);
     listener.post({ type: "login", authorization: this.#header });
     if (this.#run === null) return this.#restart();
-    if (this.#start !== null) listener.post(this.#start);
     listener.post({ type: "state", state: this.#state });
+    if (this.#start !== null) listener.post(this.#start);
   }
 
   #leave(listener: Listener): void {

@@ -1,9 +1,11 @@
 // Searches paths and values. A full key path opens that key directly, even if it is hidden.
 
-import { signal, useSignal } from "@preact/signals";
-import { useEffect, useRef } from "preact/hooks";
+import { useSignal } from "@preact/signals";
+import { useRef } from "preact/hooks";
+import { isUnwatched } from "../changes/history.ts";
 import { encodeKey, tidyKey } from "../keys/path.ts";
 import { readableDirectories } from "../live/patterns.ts";
+import { useView, type Source } from "../live/view.ts";
 import { Icon } from "../parts/icon.tsx";
 import { useShortcut } from "../parts/shortcuts.ts";
 import { goTo } from "../route.ts";
@@ -25,33 +27,36 @@ interface Hit {
 }
 
 interface Found {
+  readonly text: string;
   readonly hits: readonly Hit[];
   readonly hasMore: boolean;
 }
 
-const found = signal<Found | null>(null);
-const problem = signal<string | null>(null);
+/** Searches the readable directories. Any change can add or remove a hit, so it repeats the search. */
+function searchFor(text: string): Source<Found> {
+  return {
+    read: (gone, previous) => find(text, gone, previous?.text === text ? 0 : TYPING_MS),
+    // The server does not report the index of a search, so all events since its start count as later.
+    follow: { apply: () => null },
+    isPolled: () => isUnwatched(""),
+  };
+}
 
-async function find(text: string, gone: AbortSignal): Promise<void> {
-  try {
-    const directories = readableDirectories(me.value?.read ?? []);
-    const query = new URLSearchParams({ text });
-    const search = (directory: string): Promise<Found> =>
-      requestJson(`/ui/api/find${encodeKey(directory)}/?${query}`, { signal: gone });
-    // A permission can refer to a directory that does not exist yet.
-    const results = await Promise.all(
-      directories.map((directory) => search(directory).catch(ignoreNotFound)),
-    );
-    const responses = results.filter((result) => result !== null);
-    found.value = {
-      hits: responses.flatMap(({ hits }) => hits),
-      hasMore: responses.some(({ hasMore }) => hasMore),
-    };
-    problem.value = directories.length === 0 ? "You do not have permission to search any directory." : null;
-  } catch (error) {
-    if (gone.aborted) return;
-    problem.value = messageOf(error);
-  }
+async function find(text: string, gone: AbortSignal, delayMs: number): Promise<Found> {
+  await new Promise((resolve) => setTimeout(resolve, delayMs));
+  const query = new URLSearchParams({ text });
+  const search = (directory: string): Promise<Found> =>
+    requestJson(`/ui/api/find${encodeKey(directory)}/?${query}`, { signal: gone });
+  // A permission can refer to a directory that does not exist yet.
+  const results = await Promise.all(
+    readableDirectories(me.value?.read ?? []).map((directory) => search(directory).catch(ignoreNotFound)),
+  );
+  const responses = results.filter((result) => result !== null);
+  return {
+    text,
+    hits: responses.flatMap(({ hits }) => hits),
+    hasMore: responses.some(({ hasMore }) => hasMore),
+  };
 }
 
 export function SearchBox() {
@@ -60,20 +65,11 @@ export function SearchBox() {
   const chosen = useSignal(0);
   const typed = text.value.trim();
   const isKey = typed.startsWith("/");
-  const hits = found.value?.hits ?? [];
+  const { data, error } = useView(typed, typed === "" || typed === "/" ? null : searchFor(typed));
+  const found = data?.text === typed ? data : null;
+  const hits = found?.hits ?? [];
 
   useShortcut("/", () => field.current?.focus());
-  useEffect(() => {
-    found.value = null;
-    problem.value = null;
-    if (typed === "" || typed === "/") return undefined;
-    const gone = new AbortController();
-    const timer = setTimeout(() => void find(typed, gone.signal), TYPING_MS);
-    return () => {
-      clearTimeout(timer);
-      gone.abort();
-    };
-  }, [typed]);
 
   const open = (key: string): void => {
     text.value = "";
@@ -118,7 +114,7 @@ export function SearchBox() {
       <kbd>/</kbd>
       {typed !== "" && (
         <div class="found">
-          <p role="status">{statusText(isKey && chosen.value < 0, hits.length)}</p>
+          <p role="status">{statusText(isKey && chosen.value < 0, found, error && messageOf(error))}</p>
           <ul id="hits" role="listbox" aria-label="Search results">
             {hits.map((hit, at) => (
               <li
@@ -152,10 +148,12 @@ function withEllipses([before, match, after]: Parts): Parts {
   ];
 }
 
-function statusText(isKey: boolean, hitCount: number): string {
+function statusText(isKey: boolean, found: Found | null, problem: string | null): string {
   if (isKey) return "Press Enter to open this key.";
-  if (problem.value !== null) return problem.value;
-  if (found.value === null) return "Searching…";
-  if (found.value.hasMore) return "Showing the first matches only.";
-  return hitCount === 0 ? "No matches." : `${hitCount} found.`;
+  if (problem !== null) return problem;
+  if (readableDirectories(me.value?.read ?? []).length === 0)
+    return "You do not have permission to search any directory.";
+  if (found === null) return "Searching…";
+  if (found.hasMore) return "Showing the first matches only.";
+  return found.hits.length === 0 ? "No matches." : `${found.hits.length} found.`;
 }

@@ -20,9 +20,6 @@ export interface Me {
 /** True if the server's build differs from the page's. */
 export const isOutdated = signal(false);
 
-/** The error from the last attempt to identify the user, shown while the console retries. */
-export const waitingFor = signal<string | null>(null);
-
 /** Null until the server identifies the user. */
 export const me = signal<Me | null>(null);
 
