@@ -6,6 +6,7 @@
 import { realpath, rmdir, unlink } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { nodeFileSystem } from "@kv/wal";
+import { forEachConcurrently } from "../dump/bulk.ts";
 import { codeOf } from "../errors/kvctl-error.ts";
 import { parentsOf } from "../tree/key-path.ts";
 import { onOneLine } from "../io/escape.ts";
@@ -16,7 +17,7 @@ import { makeDirectory, permissionsOf } from "./permissions.ts";
 import type { Permissions } from "./permissions.ts";
 import { find, planUpdate } from "./plan.ts";
 import type { Plan } from "./plan.ts";
-import { Staging } from "./staging.ts";
+import { CONCURRENT_FILES, Staging } from "./staging.ts";
 
 /** Runs a command for the files in `path`, and rejects if it fails. */
 export type Hook = (path: string, etcdIndex: number) => Promise<void>;
@@ -59,7 +60,7 @@ export class Folder {
     await makeDirectory(this.#path, permissions);
     const previous = await this.manifest();
     const owned = new Set(previous.files);
-    const plan = await planUpdate(this.#path, wanted, previous, permissions.mode);
+    const plan = planUpdate(this.#path, wanted, previous, permissions.mode);
     const files = [...wanted.keys()].toSorted();
     if (plan.writes.size + plan.deletions.length === 0 && previous.state !== "installing") {
       if (files.length !== owned.size || !files.every((name) => owned.has(name)))
@@ -90,7 +91,7 @@ export class Folder {
     );
     if (!areAclsKept && isAffected) warn("the replaced files lose any ACL, because GNU ls is not available");
     if (staging.ownerChanges.length > 0) {
-      const names = nameSome(staging.ownerChanges.map(onOneLine));
+      const names = nameSome(staging.ownerChanges.toSorted().map(onOneLine));
       warn(`cannot keep the owner or group of ${names}; the previous owner still has read permission`);
     }
 
@@ -129,7 +130,7 @@ export class Folder {
     await this.#delete(deletions.filter(isObstacle), removals.filter(isObstacle));
     for (const name of creations) await makeDirectory(join(this.#path, name), this.#options.permissions);
     for (const name of writes) await staging.install(name);
-    for (const name of [...directories, "."]) await nodeFileSystem.syncDirectory(join(this.#path, name));
+    await this.#syncDirectories([...directories, "."]);
     await this.#delete(deletions.filter(isOther), removals.filter(isOther));
   }
 
@@ -145,11 +146,17 @@ export class Folder {
         if (codeOf(error) !== "ENOTEMPTY") throw error;
       }
     }
-    for (const name of changed) await nodeFileSystem.syncDirectory(join(this.#path, name));
+    await this.#syncDirectories([...changed]);
+  }
+
+  #syncDirectories(names: readonly string[]): Promise<void> {
+    return forEachConcurrently(names, CONCURRENT_FILES, (name) =>
+      nodeFileSystem.syncDirectory(join(this.#path, name)),
+    );
   }
 
   async #record(manifest: Manifest): Promise<void> {
-    const { stats } = await find(this.#path, MANIFEST_NAME);
+    const { stats } = find(this.#path, MANIFEST_NAME);
     const { mode, ...owner } = permissionsOf(stats, { mode: this.#options.permissions.mode });
     const permissions = { ...owner, mode: mode & 0o644 };
     const content = Buffer.from(`${JSON.stringify(manifest, null, 2)}\n`);

@@ -4,6 +4,7 @@ import { lstat, mkdir, mkdtemp, open, readFile, readdir, rename, rm, stat, symli
 import type { FileHandle } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { basename, dirname, join } from "node:path";
+import { forEachConcurrently } from "../dump/bulk.ts";
 import { argumentError } from "../errors/kvctl-error.ts";
 import { hasProc } from "../process/proc-stat.ts";
 import { sendSignal } from "../process/process-tree.ts";
@@ -14,6 +15,9 @@ import type { Permissions } from "./permissions.ts";
 
 /** The files that are open at a time, and share one run of ls and cp. */
 const BATCH_FILES = 100;
+
+/** The file operations in flight. The file system commits concurrent fsyncs together. */
+export const CONCURRENT_FILES = 16;
 
 interface StagedFile {
   readonly name: string;
@@ -73,17 +77,27 @@ export class Staging implements AsyncDisposable {
     for (let start = 0; start < files.length; start += BATCH_FILES) {
       const batch: (StagedFile & { readonly file: FileHandle; readonly path: string })[] = [];
       try {
-        for (const staged of files.slice(start, start + BATCH_FILES))
-          batch.push({ ...staged, file: await this.#create(staged), path: join(this.#folder, staged.name) });
+        await forEachConcurrently(
+          files.slice(start, start + BATCH_FILES),
+          CONCURRENT_FILES,
+          async (staged) => {
+            const file = await this.#create(staged);
+            batch.push({ ...staged, file, path: join(this.#folder, staged.name) });
+          },
+        );
         if (!(await copyAcls(batch.filter(({ mayHaveAcl }) => mayHaveAcl === true)))) areAclsKept = false;
-        for (const { name, file, path, content, permissions } of batch) {
-          await this.#checkCase(name);
-          await file.writeFile(content);
-          if (!(await setPermissions(file, permissions, path))) this.ownerChanges.push(name);
-          await file.sync();
-        }
+        for (const { name } of batch) await this.#checkCase(name);
+        await forEachConcurrently(
+          batch,
+          CONCURRENT_FILES,
+          async ({ name, file, path, content, permissions }) => {
+            await file.writeFile(content);
+            if (!(await setPermissions(file, permissions, path))) this.ownerChanges.push(name);
+            await file.sync();
+          },
+        );
       } finally {
-        for (const { file } of batch) await file.close();
+        await Promise.all(batch.map(({ file }) => file.close()));
       }
     }
     return areAclsKept;
