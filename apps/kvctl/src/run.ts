@@ -36,15 +36,18 @@ export async function run(): Promise<never> {
       void stderr.written().then(() => exitProcess(ExitCode.Failed));
     },
   });
+  // The printer checks this for each line, and a check takes up to two system calls.
+  let isStdoutTerminal: boolean | undefined;
+  const printsToTerminal = (): boolean => (isStdoutTerminal ??= isTerminal(STDOUT));
   const printer = new Printer({
     stdout: {
       write: (text) => stdout.write(text),
       writeBytes: (bytes) => stdout.write(bytes),
       neverBlock: () => stdout.neverBlock(),
       outliveReader: () => (outlivesReader = true),
-      isTerminal: () => isTerminal(STDOUT),
-      hasColors: () => isTerminal(STDOUT) && hasColors(environment),
-      isScreen: () => isTerminal(STDOUT) && isScreen(environment),
+      isTerminal: printsToTerminal,
+      hasColors: () => printsToTerminal() && hasColors(environment),
+      isScreen: () => printsToTerminal() && isScreen(environment),
     },
     stderr: {
       write: (text) => stderr.write(text),
