@@ -8,7 +8,7 @@ import { createServer as createTcpServer } from "node:net";
 import type { Server as TcpServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { TLSSocket } from "node:tls";
+import tls, { TLSSocket } from "node:tls";
 import { Agent } from "undici";
 import { afterAll, beforeAll, describe, expect, test, vi } from "vitest";
 import { Client } from "../../client.ts";
@@ -73,6 +73,17 @@ describe.skipIf(!hasOpenssl)("https", () => {
   });
 
   afterAll(() => stop(server));
+
+  test("shares one TLS context among its connections", async () => {
+    using connect = vi.spyOn(tls, "connect");
+    await using client = new Client({ endpoints: [url], tls: { ca: certificate } });
+
+    await Promise.all([client.keys.get("/a"), client.keys.get("/b")]);
+
+    const contexts = connect.mock.calls.map(([options]) => Reflect.get(Object(options), "secureContext"));
+    expect(contexts.length).toBeGreaterThan(1);
+    expect([...new Set(contexts)]).toEqual([expect.any(Object)]);
+  });
 
   test("trusts a CA given as bytes or as a string", async () => {
     await using withBytes = new Client({ endpoints: [url], tls: { ca: new Uint8Array(certificate) } });

@@ -2,6 +2,7 @@
 
 import { X509Certificate } from "node:crypto";
 import { createSecureContext } from "node:tls";
+import type { SecureContext, SecureContextOptions } from "node:tls";
 import { checkServerIdentity } from "@kv/shared/tls-identity";
 import { Agent } from "undici";
 import { normalizePem } from "./pem.ts";
@@ -48,14 +49,18 @@ export class UndiciTransport implements Sender {
   constructor(options: SenderOptions) {
     this.#isOwn = options.dispatcher === null;
     this.#tls = this.#isOwn ? tlsConnectOptions(options.tls) : {};
-    this.#sharedStreams = new SharedStreams({ ...this.#tls, checkServerIdentity, lookup: systemLookup });
+    const connectOptions = {
+      ...this.#tls,
+      ...sharedContext(this.#tls),
+      checkServerIdentity,
+      lookup: systemLookup,
+    };
+    this.#sharedStreams = new SharedStreams(connectOptions);
     this.#dispatcher =
       options.dispatcher ??
       new Agent({
         connect: retryingConnector(this.#opening, {
-          ...this.#tls,
-          checkServerIdentity,
-          lookup: systemLookup,
+          ...connectOptions,
           // Over HTTP/2, undici resends a write that a closing server reports as unread, and a request can
           // wait forever for a stream.
           allowH2: false,
@@ -146,6 +151,18 @@ export class UndiciTransport implements Sender {
     this.#sharedStreams.close();
     await this.#dispatcher.destroy();
     for (const socket of this.#opening) socket.destroy();
+  }
+}
+
+/**
+ * Builds one TLS context for all connections, because parsing the certificates costs more than a failed connection.
+ * Without `ca`, each connection builds its own, and so follows changes to the default trust store.
+ */
+function sharedContext(tls: SecureContextOptions): { secureContext?: SecureContext } {
+  try {
+    return tls.ca === undefined ? {} : { secureContext: createSecureContext(tls) };
+  } catch {
+    return {}; // Each connection then fails with this error.
   }
 }
 
