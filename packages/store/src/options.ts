@@ -1,5 +1,6 @@
 // The options of store operations. Conditions and times come from the request in the raft log.
 
+import type { StoredValue } from "./binary-value.ts";
 import type { Now } from "./node-extern.ts";
 import type { UnixNanos } from "./timestamp.ts";
 
@@ -31,7 +32,7 @@ export interface SetOptions {
    * Ignored for a directory or a refresh. If this is a slice of a longer string, the store retains that
    * string.
    */
-  readonly value: string;
+  readonly value: StoredValue;
   /** The absolute expiration time, or null for no TTL. */
   readonly expiration: UnixNanos | null;
   /** Updates the TTL without changing the value or notifying watchers. */
@@ -43,7 +44,7 @@ export interface SetOptions {
 /** Options for `create`. */
 export interface CreateOptions {
   readonly dir: boolean;
-  readonly value: string;
+  readonly value: StoredValue;
   /** Creates an in-order key (POST) under the path, named with the next index padded to 20 digits. */
   readonly unique: boolean;
   readonly expiration: UnixNanos | null;
@@ -51,7 +52,7 @@ export interface CreateOptions {
 
 /** Options for `update`. */
 export interface UpdateOptions {
-  readonly value: string;
+  readonly value: StoredValue;
   readonly expiration: UnixNanos | null;
   readonly refresh: boolean;
 }

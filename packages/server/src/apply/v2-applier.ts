@@ -1,11 +1,12 @@
 // Applies v2 requests to the store, as etcd 2.3 does. Hot path.
 
 import { ErrorCode, EtcdError, type Listing, type Store, type StoreEvent } from "@kv/store";
-import { cleanPath } from "@kv/store/internal";
+import { cleanPath, RAW_VALUES_LEVEL, type StoredValue } from "@kv/store/internal";
 import { ETCD_35, type Cluster } from "../cluster/cluster.ts";
 import { resultOf } from "../api/server-api.ts";
 import type { Applied, Proposal } from "../entries/kinds.ts";
 import type { TxnApplier } from "./txn-applier.ts";
+import { binaryValOf } from "../entries/v2/request-codec.ts";
 import { HASH_PATH, putKindOf, type Request, VERSION_PATH } from "../entries/v2/request.ts";
 import { IndexTimes } from "../stats/index-times.ts";
 import type { Waiter } from "../propose/wait.ts";
@@ -58,7 +59,7 @@ export class V2Applier {
       case "POST":
         return store.create(request.path, {
           dir: request.dir,
-          value: request.val,
+          value: this.#valueOf(request),
           unique: true,
           expiration: expirationOf(request),
         });
@@ -90,9 +91,15 @@ export class V2Applier {
     return null;
   }
 
+  /** Converting 10 MiB from text to the store's raw form would block the event loop for over 100 ms. */
+  #valueOf(request: Request): StoredValue {
+    return (this.#deps.store.featureLevel >= RAW_VALUES_LEVEL ? binaryValOf(request) : null) ?? request.val;
+  }
+
   #put(request: Request): StoreEvent | null {
     const { store, cluster } = this.#deps;
-    const { path, prevValue, prevIndex, val: value, dir } = request;
+    const { path, prevValue, prevIndex, dir } = request;
+    const value = this.#valueOf(request);
     const expiration = expirationOf(request);
     const refresh = request.refresh === true;
     const kind = putKindOf(request);
@@ -105,7 +112,7 @@ export class V2Applier {
         throw new EtcdError(ErrorCode.NotAFile, path, store.index);
       return store.update(path, { value, expiration, refresh });
     }
-    if (path.includes("/0/") && !cluster.beforePut(path, value)) return null;
+    if (path.includes("/0/") && !cluster.beforePut(path, request.val)) return null;
     return store.set(path, { dir, value, expiration, refresh });
   }
 

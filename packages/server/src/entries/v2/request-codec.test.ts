@@ -1,7 +1,8 @@
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { bytesToText } from "@kv/store";
-import { decodeRequest, encodeRequest, peekRequestId } from "./request-codec.ts";
+import { binaryOf } from "@kv/store/internal";
+import { binaryValOf, decodeRequest, encodeRequest, peekRequestId } from "./request-codec.ts";
 import { newRequest, REQUEST_METHODS, type Request, type Uint64 } from "./request.ts";
 
 const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString("hex");
@@ -97,4 +98,27 @@ test("arbitrary input throws only E_CODEC", async () => {
       }
     }),
   );
+});
+
+test("a very long value that is not UTF-8 has the same text and bytes in the proposer and in a follower", async () => {
+  await fc.assert(
+    fc.property(fc.uint8Array({ minLength: 1, maxLength: 50 }), (pattern) => {
+      const bytes = Buffer.concat([Buffer.alloc(70_000, pattern), Buffer.of(0xff)]);
+      const val = bytesToText(bytes);
+      const own = { ...newRequest("PUT", "/1/a"), val, encodedTexts: new Map([[val, bytes]]) };
+      const decoded = decodeRequest(encodeRequest(own))!;
+      const binary = binaryOf(bytes, () => bytes.toString("latin1"));
+
+      expect([binaryValOf(own), binaryValOf(decoded)]).toStrictEqual([binary, binary]);
+      expect(decoded.val).toBe(val);
+    }),
+    { numRuns: 20 },
+  );
+});
+
+test("a very long UTF-8 value has no binary form", () => {
+  const val = "é".repeat(70_000);
+  const own = { ...newRequest("PUT", "/1/a"), val, encodedTexts: new Map([[val, Buffer.from(val)]]) };
+
+  expect([binaryValOf(own), binaryValOf(decodeRequest(encodeRequest(own))!)]).toStrictEqual([null, null]);
 });

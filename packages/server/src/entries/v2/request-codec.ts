@@ -7,6 +7,7 @@ import { Buffer, isUtf8 } from "node:buffer";
 import { decodeInvalidUtf8 } from "@kv/http/internal/runtime";
 import { Reader, Slab, Writer } from "@kv/raft/internal";
 import { bytesToText, textToBytes } from "@kv/store";
+import { binaryOf, type BinaryValue } from "@kv/store/internal";
 import { REQUEST_METHODS, newRequest, type Request, type RequestMethod, type Uint64 } from "./request.ts";
 
 // Upper bound for everything but the four strings: tags, ten varints of up to ten bytes, flags and four
@@ -15,7 +16,9 @@ const FIXED_FIELDS_MAX_BYTES = 160;
 const UTF8_BYTES_PER_UNIT_MAX = 3;
 const SCRATCH_BYTES = 64 * 1024;
 /** From this size, validating UTF-8 first is cheaper than a wasted decode. */
-const LONG_TEXT_BYTES = 65_536;
+const LONG_TEXT_BYTES = 4_096;
+/** From this size, a decoded value that is not UTF-8 keeps its bytes. */
+const LONG_BINARY_BYTES = 65_536;
 /** From this length, count the bytes of a string instead of estimating them. */
 const COUNTED_UNITS = 4_096;
 
@@ -115,6 +118,8 @@ function readRequest(bytes: Uint8Array): Request | null {
   const reader = new Reader(bytes);
   const view = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
   let method: RequestMethod | null = null;
+  let valStart = 0;
+  let valEnd = 0;
   while (reader.next()) {
     // Fields are in ascending order, and a v3 entry has no v2 method in field 2.
     if (reader.field > 2 && method === null) return null;
@@ -132,7 +137,8 @@ function readRequest(bytes: Uint8Array): Request | null {
         request.path = readText(reader, view);
         break;
       case 4:
-        request.val = readText(reader, view);
+        valStart = reader.bytesStart();
+        valEnd = reader.position;
         break;
       case 5:
         request.dir = reader.bool();
@@ -180,7 +186,29 @@ function readRequest(bytes: Uint8Array): Request | null {
         reader.skip();
     }
   }
-  return method === null ? null : request;
+  if (method === null) return null;
+  const binary = valEnd - valStart < LONG_BINARY_BYTES ? null : maybeBinary(view.subarray(valStart, valEnd));
+  if (binary === null) request.val = textIn(view, valStart, valEnd);
+  else setBinaryVal(request, binary);
+  return request;
+}
+
+/** Defers the conversion to text, which takes about 10 ms per MB and which the store may not need. */
+function setBinaryVal(request: Request, binary: BinaryValue): void {
+  let text: string | undefined;
+  const get = (): string => (text ??= decodeInvalidUtf8(Buffer.from(binary.content, "latin1")));
+  Object.defineProperties(request, { val: { get }, binaryVal: { value: binary } });
+}
+
+/** Returns a very long `val` that is not UTF-8 in its binary form, without converting its text. Otherwise returns null. */
+export function binaryValOf(request: Request): BinaryValue | null {
+  if (request.binaryVal !== undefined) return request.binaryVal;
+  const bytes = request.encodedTexts?.get(request.val);
+  return bytes === undefined ? null : maybeBinary(Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length));
+}
+
+function maybeBinary(bytes: Buffer): BinaryValue | null {
+  return isUtf8(bytes) ? null : binaryOf(bytes, () => bytes.toString("latin1"));
 }
 
 /** Matches the method bytewise, to avoid allocating a string. */
@@ -209,7 +237,10 @@ function nestedRequest(bytes: Uint8Array): Uint8Array | null {
 /** Reads a byte string. Returns a copy, so that a stored value does not retain the entry's buffer. */
 export function readText(reader: Reader, view: Buffer): string {
   const start = reader.bytesStart();
-  const end = reader.position;
+  return textIn(view, start, reader.position);
+}
+
+function textIn(view: Buffer, start: number, end: number): string {
   if (start === end) return "";
   if (end - start >= LONG_TEXT_BYTES) {
     const part = view.subarray(start, end);

@@ -1,6 +1,7 @@
 // The request record that is proposed, replicated and applied for every write. It is encoded as etcd's
 // `Request` by request-codec.ts.
 
+import type { BinaryValue } from "@kv/store/internal";
 import type { OnceTag } from "../once/once-tag.ts";
 
 /**
@@ -59,6 +60,12 @@ export interface Request {
   leaseTickMs?: number;
   /** Already encoded bytes of very long strings in this request. */
   encodedTexts?: ReadonlyMap<string, Uint8Array>;
+  /**
+   * The bytes of a very long `val` that is not UTF-8. Set only in decoded entries, whose `val` is then a getter.
+   *
+   * @internal
+   */
+  binaryVal?: BinaryValue;
   /**
    * The memory cost of a very long value, if it was computed in advance.
    *
