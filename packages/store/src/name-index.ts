@@ -42,13 +42,15 @@ export class NameIndex<T extends Named> {
     if (block.length === 0 && this.#blocks.length > 1) this.#blocks.splice(number, 1);
   }
 
-  /** Yields the nodes from the name `first` on. Nodes that are added or removed meanwhile may be included. */
-  *from(first: string): Generator<T, void, void> {
+  /** Yields the nodes from the name `first` up to `end`. Nodes that are added or removed meanwhile may be included. */
+  *from(first: string, end: string | null = null): Generator<T, void, void> {
     for (let name = first; ;) {
       const { block, offset } = this.#seek(name);
       if (offset === block.length) return;
       name = `${block.at(-1)!.name}\0`; // the smallest name after this block
-      yield* block.slice(offset);
+      const isLast = end !== null && compareText(name, end) > 0;
+      yield* block.slice(offset, isLast ? lowerBound(end, block.length, (at) => block[at]!) : block.length);
+      if (isLast) return;
     }
   }
 

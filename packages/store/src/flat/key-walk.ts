@@ -112,6 +112,7 @@ export function walkKeys(spans: readonly Span[], budget: Budget, visitor: Visito
   for (const span of spans.toReversed()) enter(span);
   for (let frame = open.at(-1); frame !== undefined; frame = open.at(-1)) {
     const { span } = frame;
+    const isFirst = frame.slots === null;
     if (frame.slots === null) {
       const head = soleHeadOf(span);
       const isSkipped =
@@ -125,12 +126,13 @@ export function walkKeys(spans: readonly Span[], budget: Budget, visitor: Visito
       if (frame.slots === null) return span.prefix + span.from;
     }
     const { done, value: slot } = frame.slots.next();
-    if (done === true || (span.to !== null && compareText(slot.name, span.to) >= 0)) {
+    if (done === true) {
       open.pop();
       continue;
     }
     // The way down to the first key is free. Otherwise a slice in a deep tree could end before it makes progress.
-    if (compareText(slot.name, span.from) > 0 && budget.left-- <= 0) return span.prefix + slot.name;
+    const isFree = isFirst && compareText(slot.name, span.from) <= 0;
+    if (!isFree && budget.left-- <= 0) return span.prefix + slot.name;
     if (isSubtree(slot)) enter(spanAt(span, slot.name));
     else {
       const file = valueFileOf(nodeOf(slot));
@@ -193,12 +195,12 @@ function spanAt(span: Span, head: string): Span | null {
   return { directory, prefix: span.prefix + head, position: "inner", from: bounds.from, to: bounds.to };
 }
 
-/** Returns the slots from the start of a span on, or null if the directory's index needs more work first. */
+/** Returns the slots of a span, or null if the directory's index needs more work first. */
 function sortedSlots(span: Span, budget: Budget): Iterator<Slot> | null {
   const from = headOf(span.from) ?? span.from;
   const index = indexOf(span, budget);
   if (index === "pause") return null;
-  if (index !== null) return index.slots.from(from);
+  if (index !== null) return index.slots.from(from, span.to);
   return sortByText(scan(span, { from, to: span.to }, budget), ({ name }) => name).values();
 }
 

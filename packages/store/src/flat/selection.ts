@@ -2,7 +2,7 @@
 
 import { compareText } from "@kv/shared/byte-strings";
 import { compareValues, type StoredValue } from "../binary-value.ts";
-import { SortedRuns } from "../sorted-runs.ts";
+import { SortedRuns, sortInSlices } from "../sorted-runs.ts";
 import { SortOrder, SortTarget, type KeyValue, type RangeRequest, type RangeResponse } from "./requests.ts";
 
 /** The number of keys that are merged between two pauses. */
@@ -64,7 +64,7 @@ export class Selection {
     const isMerged = this.#runs.length <= 1 && this.#heldCount <= this.#limit + 1;
     const kvs = isMerged ? (this.#runs[0] ?? []) : yield* this.#merge();
     const order = orderOf(this.#request);
-    if (order !== this.#order) kvs.sort(order);
+    if (order !== this.#order) yield* sortInSlices(kvs, order);
     const more = kvs.length > this.#limit;
     if (more) kvs.pop();
     if (this.#request.keysOnly) for (const kv of kvs) shown(kv, this.#request);

@@ -20,7 +20,17 @@ const WRITE_GRACE_MS = 10_000;
 /** The number of open responses that have each sample. Responses to the same read share their values. */
 const sharers = new Map<string, number>();
 
+/** The number of keys that are measured between two pauses. */
+const SLICE_KEYS = 8_192;
+
 type Chunk = Uint8Array | string;
+
+/** The memory of a response's keys: `fixedBytes` in any case, and `sampleBytes` for each sample that is replaced. */
+interface KeySample {
+  readonly fixedBytes: number;
+  readonly sampleBytes: number;
+  readonly samples: KeyValue[];
+}
 
 /** A response body. Its values cost memory only once the store has replaced them, which a sample of them shows. */
 export class LargeResponse implements AsyncIterableIterator<Chunk>, MemoryHolder {
@@ -39,20 +49,10 @@ export class LargeResponse implements AsyncIterableIterator<Chunk>, MemoryHolder
   #isStalled = false;
   #cancelGrace: (() => void) | null = null;
 
-  constructor(call: V3Call, chunks: Iterator<Chunk | null, void>, kvs: readonly KeyValue[], deps: V3Deps) {
+  constructor(call: V3Call, chunks: Iterator<Chunk | null, void>, sample: KeySample, deps: V3Deps) {
     this.#call = call;
     this.#deps = deps;
-    let [keyUnits, sharedUnits] = [0, 0];
-    for (const kv of kvs) {
-      keyUnits += Math.min(kv.key.length, OWN_KEY_UNITS);
-      sharedUnits += sharedUnitsOf(kv);
-    }
-    const sampleBytes = Math.max(SAMPLE_MIN_BYTES, sharedUnits / SAMPLES_MAX);
-    const samples: KeyValue[] = [];
-    let offset = 0;
-    for (const kv of kvs)
-      for (offset += sharedUnitsOf(kv); offset >= sampleBytes; offset -= sampleBytes) samples.push(kv);
-    const fixedBytes = keyUnits + kvs.length * RESULT_KEY_BYTES;
+    const { fixedBytes, sampleBytes, samples } = sample;
     this.#held = { chunks, fixedBytes, sampleBytes, current: samples, replaced: [] };
     this.#largestUnits = samples.reduce((largest, { value }) => Math.max(largest, value.length), 0);
     countSharers(samples, 1);
@@ -109,6 +109,24 @@ export class LargeResponse implements AsyncIterableIterator<Chunk>, MemoryHolder
   [Symbol.asyncIterator](): this {
     return this;
   }
+}
+
+/** Measures the keys of a response, and yields after each slice of work. */
+export function* sampleKeys(kvs: readonly KeyValue[]): Generator<void, KeySample, void> {
+  let [keyUnits, sharedUnits, visitCount] = [0, 0, 0];
+  for (const kv of kvs) {
+    keyUnits += Math.min(kv.key.length, OWN_KEY_UNITS);
+    sharedUnits += sharedUnitsOf(kv);
+    if (++visitCount % SLICE_KEYS === 0) yield;
+  }
+  const sampleBytes = Math.max(SAMPLE_MIN_BYTES, sharedUnits / SAMPLES_MAX);
+  const samples: KeyValue[] = [];
+  let offset = 0;
+  for (const kv of kvs) {
+    for (offset += sharedUnitsOf(kv); offset >= sampleBytes; offset -= sampleBytes) samples.push(kv);
+    if (++visitCount % SLICE_KEYS === 0) yield;
+  }
+  return { fixedBytes: keyUnits + kvs.length * RESULT_KEY_BYTES, sampleBytes, samples };
 }
 
 function countSharers(samples: readonly KeyValue[], change: 1 | -1): void {

@@ -21,7 +21,8 @@ import { httpStatusOf, isOutcomeUnknown, v3ErrorOf } from "./errors.ts";
 import type { Format } from "./formats/format.ts";
 import { GRPC_FORMAT } from "./formats/grpc-format.ts";
 import { STREAM_JSON_FORMAT, UNARY_JSON_FORMAT } from "./formats/json-format.ts";
-import { LargeResponse } from "./large-response.ts";
+import { runSliced } from "../../scheduling/time-slicing.ts";
+import { LargeResponse, sampleKeys } from "./large-response.ts";
 import type { Method, StreamMethod, UnaryMethod, V3Deps } from "./method.ts";
 import { unlessOutage } from "./outages.ts";
 import { UPGRADE_COMMAND } from "../../errors/upgrade-advice.ts";
@@ -150,7 +151,8 @@ async function serve(method: UnaryMethod | StreamMethod, call: V3Call, deps: V3D
     if (isLarge(method.response, response, responseShareBytes())) {
       call.dropCheck();
       const chunks = format.chunks(method.response, response);
-      stream = streamed(new LargeResponse(call, chunks, method.keysIn?.(response) ?? [], deps), call, deps);
+      const sample = await runSliced(sampleKeys(method.keysIn?.(response) ?? []), call.pace);
+      stream = streamed(new LargeResponse(call, chunks, sample, deps), call, deps);
       return stream;
     }
     call.code = GrpcCode.Ok;

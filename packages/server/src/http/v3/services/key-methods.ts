@@ -108,9 +108,11 @@ export function keyMethods(deps: V3Deps): Method[] {
 }
 
 function keysIn({ responses }: FlatTxnResponse): KeyValue[] {
-  return responses.flatMap(({ responseRange, responsePut, responseDeleteRange, responseTxn }) =>
+  const lists = responses.map(({ responseRange, responsePut, responseDeleteRange, responseTxn }) =>
     responseTxn
       ? keysIn(responseTxn)
       : (responseRange?.kvs ?? responseDeleteRange?.prevKvs ?? responsePut?.prevKv ?? []),
   );
+  // `flatMap` visits each key, whereas `concat` copies a list as a block. The limit on operations bounds the arguments.
+  return Array<KeyValue>().concat(...lists);
 }
