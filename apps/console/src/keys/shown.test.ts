@@ -20,6 +20,11 @@ const set = (key: string, modifiedIndex: number) => ({
   node: { key, value: "1", modifiedIndex, createdIndex: modifiedIndex },
 });
 
+const removal = (modifiedIndex: number) => ({
+  action: "delete",
+  node: { key: "/a", dir: true, modifiedIndex, createdIndex: 1 },
+});
+
 beforeEach(() => {
   vi.stubGlobal("document", { hidden: false });
   restartViews(0);
@@ -96,10 +101,6 @@ test("drops value previews when a directory grows large", async () => {
 
 test("shows a directory again after it is deleted and recreated", async () => {
   await openListing(["x"]);
-  const removal = (modifiedIndex: number) => ({
-    action: "delete",
-    node: { key: "/a", dir: true, modifiedIndex, createdIndex: 1 },
-  });
   show("/a");
   await refresh();
 

@@ -132,7 +132,7 @@ export async function problemOf(act: () => Promise<void>): Promise<string | null
 
 /** Converts the error of a write to a user-facing message. Rethrows other errors. */
 export function describeError(error: unknown): string {
-  switch (error instanceof EtcdError ? error.errorCode : null) {
+  switch ((error instanceof EtcdError && error.errorCode) || 0) {
     case Code.CompareFailed:
       return "Another client has changed this key. Nothing was written.";
     case Code.KeyExists:

@@ -86,10 +86,10 @@ export class View<T> {
   }
 
   /** Reads again now, as after a write. It resolves when this read, or one that replaces it, has returned. */
-  readonly reload = (): Promise<void> => {
+  reload(): Promise<void> {
     this.#cancel();
     return (this.#lastRead = this.#read());
-  };
+  }
 
   async #read(): Promise<void> {
     const source = this.#source;
@@ -100,7 +100,7 @@ export class View<T> {
     const { scope, early } = (this.#reading = { scope: new AbortController(), early: [] });
     try {
       const data = await untracked(() => source.read(scope.signal, this.state.peek().data));
-      if (scope.signal.aborted) return this.#lastRead;
+      scope.signal.throwIfAborted();
       // A lagging member behind a load balancer lacks events that the view has already received.
       this.#isDue = (source.follow?.indexOf?.(data) ?? minimumIndex) < minimumIndex;
       this.state.value = { data: this.#applied(data, early), error: null, atMs: performance.now() };
@@ -211,9 +211,12 @@ export function clearViews(): void {
 }
 
 /** Opens a view while a component is mounted and `source` is not null. A new `id` means that the source has changed. */
-export function useView<T>(id: string, source: Source<T> | null): ViewState<T> & Pick<View<T>, "reload"> {
+export function useView<T>(
+  id: string,
+  source: Source<T> | null,
+): ViewState<T> & { readonly reload: () => void } {
   const view = useMemo(() => new View<T>(), []);
   useEffect(() => () => view.close(), []);
   useEffect(() => void (source === null ? view.close() : view.open(source)), [id, source === null]);
-  return { ...view.state.value, reload: view.reload };
+  return { ...view.state.value, reload: () => void view.reload() };
 }

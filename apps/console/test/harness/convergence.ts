@@ -290,8 +290,6 @@ class Scenario implements AsyncDisposable {
     const latest = [
       ...Map.groupBy((await eventsOf("/d")).toReversed(), ({ node }) => node.key).values(),
     ].flatMap((events) => events.slice(0, 1));
-    const indexes = (events: readonly KeyEvent[]) =>
-      events.slice(0, SHOWN_CHANGES).map(({ node }) => `index ${node.modifiedIndex}`);
     const rows = (nodes: typeof small) =>
       nodes.map((node) => nameOf(node.key) + (node.dir ? "/" : node.value));
     return {
@@ -312,6 +310,10 @@ class Scenario implements AsyncDisposable {
         : ["d", ...this.#roles].map((role) => `/${role}*`),
     };
   }
+}
+
+function indexes(events: readonly KeyEvent[]): string[] {
+  return events.slice(0, SHOWN_CHANGES).map(({ node }) => `index ${node.modifiedIndex}`);
 }
 
 function largeKey(number: number): string {
