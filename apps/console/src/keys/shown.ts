@@ -39,7 +39,9 @@ const selected = signal<{ readonly initial: Shown; readonly view: View<Found> }>
 export const shown = computed((): Shown => {
   const { initial, view } = selected.value;
   const { data, error } = view.state.value;
-  if (error === null || data !== null) return data?.shown ?? initial;
+  if (data !== null) return data.shown;
+  // During an outage, a directory's own view reports the error.
+  if (error === null || (initial.kind === "directory" && error.isTemporary)) return initial;
   const isDenied = isCode(error, Code.Unauthorized);
   return { kind: "problem", key: initial.key, message: messageOf(error), isDenied };
 });

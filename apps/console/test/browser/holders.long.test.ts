@@ -229,7 +229,7 @@ describe.skipIf(path === null)("console services, locks and leases", () => {
 
     // A Basic challenge would open the browser's own password prompt.
     const [denial] = await Promise.all([
-      page.waitForResponse((response) => response.url().includes("/kv/watch?key=/elections")),
+      page.waitForResponse((response) => response.url().includes("/kv/watch?key=%2Felections")),
       goTo("/changes/elections"),
     ]);
     expect([denial.status(), await denial.headerValue("www-authenticate")]).toEqual([401, null]);

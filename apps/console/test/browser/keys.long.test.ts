@@ -211,7 +211,7 @@ describe.skipIf(path === null)("keys in the console", () => {
     await field("/edit/late").fill("mine");
     // Another client writes after the page's last event and before its save.
     const held = Promise.withResolvers<void>();
-    await page.route("**/v2/keys/edit/late", async (route) => {
+    await page.route(/\/v2\/keys\/edit\/late\?/, async (route) => {
       if (route.request().method() === "PUT") await keys.put("/edit/late", "theirs");
       held.resolve();
       await route.continue();
@@ -257,7 +257,7 @@ describe.skipIf(path === null)("keys in the console", () => {
     await open("/edit/proxied");
     await button("Edit").click();
     await field("/edit/proxied").fill("mine");
-    const itsUrl = "**/v2/keys/edit/proxied";
+    const itsUrl = /\/v2\/keys\/edit\/proxied\?/;
     await page.route(itsUrl, (route) => route.fulfill({ contentType: "text/html", body: "<h1>Log in</h1>" }));
     await button("Save").click();
     await page.getByRole("alert").getByText("The response did not come from kvd.").waitFor();

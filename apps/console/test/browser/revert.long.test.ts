@@ -102,7 +102,7 @@ describe.skipIf(path === null)("console revert", () => {
     await expectRejection("has changed since this dialog read it");
 
     await page.locator("li.changed").filter({ hasText: "raced" }).getByText("3×").waitFor();
-    await page.route("**/v2/keys/raced", (route) => keys.put("/raced", "4").then(() => route.continue()), {
+    await page.route(/\/v2\/keys\/raced\?/, (route) => keys.put("/raced", "4").then(() => route.continue()), {
       times: 1,
     });
     await open("raced", "changed");
@@ -254,7 +254,7 @@ describe.skipIf(path === null)("console revert", () => {
     });
     const body = `${frames.join("")}event: progress\ndata: {"index":1000000}\n\n`;
     const gapped = await browser.context.newPage();
-    await gapped.route(/watch\?key=\/gapped/, (route) =>
+    await gapped.route(/watch\?key=%2Fgapped/, (route) =>
       route.fulfill({ contentType: "text/event-stream", body }),
     );
     await gapped.goto(`${server.clientUrl}/ui/#/changes/gapped`);

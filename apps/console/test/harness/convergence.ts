@@ -10,7 +10,7 @@ import { Browser } from "./browser.ts";
 
 /** Exceeds the console's longest pause between polls. */
 const SETTLE = { timeout: 20_000, interval: 250 };
-const WRITES_PER_ROUND = 12;
+const WRITES_PER_ROUND = 30;
 const NEEDLE = "needle";
 /** The keys under `/d`. Two that have a view of their own are written more often. */
 const NAMES = ["a", "b", "c", "_h", "_h", "sub/a", "sub/a", "sub/b", "sub/c", "deep/_x"];
@@ -146,8 +146,12 @@ class Scenario implements AsyncDisposable {
       .toEqual({ ...expected, badges: ["live"] });
   }
 
-  none(): Promise<void> {
-    return this.#write();
+  /** Ends with a TTL refresh, which has no event. */
+  async none(): Promise<void> {
+    await this.#write();
+    await this.#root.keys.set("/d/sub/a", NEEDLE);
+    await this.check("writes");
+    await this.#root.keys.refresh("/d/sub/a", 3_600);
   }
 
   async permissions(): Promise<void> {
@@ -240,7 +244,6 @@ class Scenario implements AsyncDisposable {
       else await keys.set(key, value, { ttl: this.pick(2) === 0 ? null : 3_600 });
     }
     await keys.set(largeKey(0), `first${this.pick(1_000)}`);
-    if (this.pick(2) === 0 && (await keys.find("/d/sub/a")) !== null) await keys.refresh("/d/sub/a", 3_600);
   }
 
   #eachTab<T>(act: (page: Page) => Promise<T>): Promise<T[]> {
