@@ -60,6 +60,8 @@ export interface SelfStats {
   readonly startTimeMs: number;
   readonly leader: NodeId;
   readonly leaderStartTimeMs: number;
+  /** When this member last won an election. As in etcd, a re-election does not reset `leaderStartTimeMs`. */
+  readonly electedAtMs?: number | undefined;
   readonly recvAppendRequestCount: number;
   readonly recvPackageRate: number;
   readonly recvBandwidthRate: number;

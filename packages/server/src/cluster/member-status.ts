@@ -71,7 +71,7 @@ export function memberStatus(
   nowMs: number,
 ): MemberStatus {
   const { term, role, commit } = server.raftStatus();
-  const { startTimeMs, leaderStartTimeMs } = server.selfStats();
+  const { startTimeMs, electedAtMs = startTimeMs } = server.selfStats();
   const isLeader = role === Role.Leader;
   return {
     id: server.id,
@@ -90,7 +90,7 @@ export function memberStatus(
       historyStart: server.historyStart,
       disk: server.diskStatus,
     }),
-    leadingMs: isLeader ? Math.max(0, nowMs - leaderStartTimeMs) : null,
+    leadingMs: isLeader ? Math.max(0, nowMs - electedAtMs) : null,
     followers: isLeader ? followersOf(server) : null,
   };
 }

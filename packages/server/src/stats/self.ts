@@ -16,6 +16,7 @@ export class SelfRecorder {
   #isLeader = false;
   #leader: NodeId = NONE;
   #leaderStartTimeMs: number;
+  #electedAtMs: number | undefined;
 
   constructor(name: string, id: NodeId, nowMs: number) {
     this.#name = name;
@@ -32,15 +33,14 @@ export class SelfRecorder {
   }
 
   sentAppend(sizeBytes: number, nowMs: number): void {
-    this.becameLeader(nowMs);
+    this.#lead(nowMs);
     this.#sentCount++;
     this.#sent.add(nowMs, sizeBytes);
   }
 
   becameLeader(nowMs: number): void {
-    if (this.#isLeader) return;
-    this.#isLeader = true;
-    this.#follow(this.#id, nowMs);
+    this.#electedAtMs = nowMs;
+    this.#lead(nowMs);
   }
 
   snapshot(nowMs: number): SelfStats {
@@ -53,6 +53,7 @@ export class SelfRecorder {
       startTimeMs: this.#startTimeMs,
       leader: this.#leader,
       leaderStartTimeMs: this.#leaderStartTimeMs,
+      electedAtMs: this.#electedAtMs,
       recvAppendRequestCount: this.#receivedCount,
       recvPackageRate: received.packages,
       recvBandwidthRate: received.bandwidth,
@@ -60,6 +61,11 @@ export class SelfRecorder {
       sendPackageRate: sent.packages,
       sendBandwidthRate: sent.bandwidth,
     };
+  }
+
+  #lead(nowMs: number): void {
+    this.#isLeader = true;
+    this.#follow(this.#id, nowMs);
   }
 
   #follow(leader: NodeId, nowMs: number): void {

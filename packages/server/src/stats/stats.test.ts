@@ -51,6 +51,13 @@ test("updates state and leader on append traffic and on winning an election", ()
   const leading = stats.self();
   expect(leading).toMatchObject({ state: "StateLeader", leader: "a", sendAppendRequestCount: 2 });
   expect(leading.leaderStartTimeMs - leading.startTimeMs).toBe(20);
+
+  clock.advance(10);
+  stats.becameLeader();
+  clock.advance(10);
+  stats.sentAppend(B, 100);
+  const { startTimeMs, leaderStartTimeMs } = leading;
+  expect(stats.self()).toMatchObject({ leaderStartTimeMs, electedAtMs: startTimeMs + 30 });
 });
 
 test("reports follower latency like etcd, with a minimum of 2^63 before the first success", () => {
