@@ -4,7 +4,7 @@ import { accessSync, constants, mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { delimiter, join } from "node:path";
 import process from "node:process";
-import { chromium, type BrowserContext, type Page } from "playwright-core";
+import { chromium, type BrowserContext, type BrowserContextOptions, type Page } from "playwright-core";
 import { hasPrerequisite } from "../../../../testing/support/prerequisites.mjs";
 
 const NAMES = ["chromium", "chromium-browser", "google-chrome", "google-chrome-stable"];
@@ -52,7 +52,11 @@ export class Browser implements AsyncDisposable {
     });
   }
 
-  static async start(path: string, flags: readonly string[] = []): Promise<Browser> {
+  static async start(
+    path: string,
+    flags: readonly string[] = [],
+    options: BrowserContextOptions = {},
+  ): Promise<Browser> {
     const profile = mkdtempSync(join(tmpdir(), "kv-browser-"));
     const context = await chromium.launchPersistentContext(profile, {
       executablePath: path,
@@ -60,6 +64,7 @@ export class Browser implements AsyncDisposable {
       // Chromium cannot start with its sandbox as root.
       chromiumSandbox: process.getuid?.() !== 0,
       viewport: { width: 1440, height: 820 },
+      ...options,
     });
     return new Browser(context, profile);
   }
