@@ -6,12 +6,13 @@ import { AccessPage } from "./access/access-page.tsx";
 import { ChangesPage } from "./changes/changes-page.tsx";
 import { ClusterPage } from "./cluster/cluster-page.tsx";
 import { ClusterBadge } from "./cluster/cluster-badge.tsx";
+import { OtherMembers } from "./cluster/other-members.tsx";
 import { LeasesPage } from "./holders/leases-page.tsx";
 import { LocksPage } from "./holders/locks-page.tsx";
 import { ServicesPage } from "./holders/services-page.tsx";
 import { KeysPage } from "./keys/keys-page.tsx";
 import { Button, IconButton } from "./parts/button.tsx";
-import { dismissNotice, notices, offerUndo, notify, notifyProblem, type Notice } from "./parts/notice.ts";
+import { dismissNotice, notices, notify, notifyProblem, renewNotice, type Notice } from "./parts/notice.ts";
 import { isMasked, toggleMask, toggleTheme } from "./parts/preferences.ts";
 import { linkTo, route, type Page } from "./route.ts";
 import { SearchBox } from "./search/search-box.tsx";
@@ -70,6 +71,7 @@ export function App() {
           Writes fail, and what you see may be out of date.
         </p>
       )}
+      <OtherMembers />
       {entry !== undefined && <Content entry={entry} />}
       <Notices />
       {isLoggingIn.value && <LoginDialog />}
@@ -177,13 +179,12 @@ function Notices() {
 function NoticeLine({ notice }: { readonly notice: Notice }) {
   const { text, undo, isProblem } = notice;
   const takeBack = async (): Promise<void> => {
-    if (undo === null) return;
     try {
-      await undo.act();
+      await undo?.act();
       dismissNotice(notice);
       notify("Undone.");
     } catch (error) {
-      offerUndo(text, undo.about, undo.act); // the server may have been unreachable
+      renewNotice(notice); // the server may have been unreachable
       notifyProblem(describeError(error));
     }
   };
@@ -191,7 +192,7 @@ function NoticeLine({ notice }: { readonly notice: Notice }) {
     <p class={isProblem ? "notice problem" : "notice"}>
       <span>{text}</span>
       {undo !== null && (
-        <Button kind="plain" onClick={() => void takeBack()}>
+        <Button kind="plain" onClick={takeBack}>
           Undo
         </Button>
       )}

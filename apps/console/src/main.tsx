@@ -13,6 +13,8 @@ import { show, shown } from "./keys/shown.ts";
 import { openKeys, reveal } from "./keys/tree.tsx";
 import { credentials, restartStream, startLive } from "./live/live.ts";
 import { clearViews } from "./live/view.ts";
+import { ignoreRepeats } from "./parts/clicks.ts";
+import { clearNotices } from "./parts/notice.ts";
 import { startClock } from "./parts/now.ts";
 import { applyPreferences } from "./parts/preferences.ts";
 import { copyExactly } from "./parts/whitespace.ts";
@@ -25,12 +27,14 @@ applyPreferences();
 watchRoute();
 startClock();
 guardDrafts();
+ignoreRepeats();
 document.addEventListener("copy", copyExactly);
 
 // Another tab can change the credentials, and the server can change the user's permissions.
 effect(() => {
   if (credentials.value === undefined) return;
   untracked(() => {
+    clearNotices();
     void identify();
   });
 });

@@ -2,6 +2,7 @@
 
 import { signal } from "@preact/signals";
 import { useEffect } from "preact/hooks";
+import { HealthBanner } from "../cluster/cluster-page.tsx";
 import { useCredentials } from "../live/live.ts";
 import { useView } from "../live/view.ts";
 import { Button } from "../parts/button.tsx";
@@ -12,12 +13,11 @@ import { basic, identify, isLoggingIn } from "../session/login.tsx";
 import { me } from "../session/me.ts";
 import { newPasswordFields, withNewPassword } from "./new-password.ts";
 import { Roles } from "./roles.tsx";
-import { access, createUser, enableAccess, readAccess, type Access } from "./users.ts";
+import { access, createUser, enableAccess, fullGuestAccess, readAccess, type Access } from "./users.ts";
 import { Users } from "./user-list.tsx";
 import { visibleKey } from "../parts/whitespace.ts";
 
 const ROOT = "root";
-const GUEST = "guest";
 
 /**
  * The auth state when the dialog opened. If another client toggles auth meanwhile, confirming must not do the
@@ -48,38 +48,31 @@ export function AccessPage() {
 
 function Switch({ known }: { readonly known: Access }) {
   const { isEnabled } = known;
-  const areGuestsFree = mayGuestsWrite(known);
-  const state = isEnabled && !areGuestsFree ? "healthy" : "warn";
+  const free = fullGuestAccess(known);
+  const state = isEnabled && free === "" ? "healthy" : "warn";
+  const detail = !isEnabled
+    ? "Anyone who can reach this server can read and write every key."
+    : free !== ""
+      ? `Guests can ${free} every key without a password. Create a user for each client, then revoke the guest role's permissions. Clients without credentials are denied from that moment.`
+      : "Clients without credentials have the permissions of the guest role.";
   return (
-    <section class={`verdict ${state}`}>
-      <span class="dot" />
-      <div>
-        <h1>{isEnabled ? "Authentication is enabled" : "Authentication is disabled"}</h1>
-        <p>
-          {!isEnabled
-            ? "Anyone who can reach this server can read and write every key."
-            : areGuestsFree
-              ? "Guests can still write every key without a password. Create a user for each client, then revoke the guest role's permissions. Clients without credentials are denied from that moment."
-              : "Clients without credentials have the permissions of the guest role."}
-        </p>
-      </div>
-      <span class="space" />
+    <HealthBanner
+      state={state}
+      title={`Authentication is ${isEnabled ? "enabled" : "disabled"}`}
+      detail={detail}
+    >
       {me.value?.isReadOnly !== true && (
         <Button onClick={() => (switching.value = known)}>{isEnabled ? "Disable" : "Enable"}</Button>
       )}
-    </section>
+    </HealthBanner>
   );
-}
-
-function mayGuestsWrite({ roles }: Access): boolean {
-  const guest = roles.find(({ name }) => name === GUEST);
-  return guest?.write.some((pattern) => pattern === "/*" || pattern === "*") === true;
 }
 
 /** Describes how enabling auth affects clients without credentials, which is usually every client. */
 function describeGuestAccess(known: Access): string {
-  return mayGuestsWrite(known)
-    ? "The existing guest role can write every key. If an operator has granted that, clients without credentials keep full access until you revoke it. Otherwise they are denied immediately."
+  const free = fullGuestAccess(known);
+  return free !== ""
+    ? `The existing guest role can ${free} every key. If an operator has granted that, clients without credentials keep this access until you revoke it. Otherwise they are denied immediately.`
     : "Clients without credentials are denied immediately, unless the guest role permits their requests.";
 }
 

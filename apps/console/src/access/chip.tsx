@@ -14,7 +14,7 @@ export function Chip(props: {
     <span class="chip">
       <code>{visibleKey(text)}</code>
       {remove !== null && (
-        <IconButton icon="close" label={label} onClick={() => void problemOf(remove).then(notifyProblem)} />
+        <IconButton icon="close" label={label} onClick={() => problemOf(remove).then(notifyProblem)} />
       )}
     </span>
   );

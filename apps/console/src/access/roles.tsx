@@ -1,9 +1,7 @@
 // Lists roles and the key patterns that each can read and write.
 
-import { useSignal } from "@preact/signals";
 import { problemOf } from "../keys/writes.ts";
-import { Button } from "../parts/button.tsx";
-import { FormDialog } from "../parts/form-dialog.tsx";
+import { FormButton } from "../parts/form-dialog.tsx";
 import { me } from "../session/me.ts";
 import { Chip } from "./chip.tsx";
 import {
@@ -22,16 +20,20 @@ const PERMISSIONS: readonly Permission[] = ["read", "write"];
 const READ_HINT = "/config/* also grants /config, so that the role can list the directory.";
 
 export function Roles({ known }: { readonly known: Access }) {
-  const isAdding = useSignal(false);
   const isWritable = me.value?.isReadOnly !== true;
   return (
     <section>
       <header class="title">
         <h2>Roles</h2>
         {isWritable && (
-          <Button icon="plus" onClick={() => (isAdding.value = true)}>
-            New role
-          </Button>
+          <FormButton
+            label="New role"
+            icon="plus"
+            title="New role"
+            action="Create"
+            fields={[{ name: "name", label: "Name", isRequired: true }]}
+            submit={({ name = "" }) => problemOf(() => createRole(name))}
+          />
         )}
       </header>
       <p class="note">
@@ -48,24 +50,12 @@ export function Roles({ known }: { readonly known: Access }) {
           />
         ))}
       </ul>
-      {isAdding.value && (
-        <FormDialog
-          title="New role"
-          action="Create"
-          fields={[{ name: "name", label: "Name", isRequired: true }]}
-          submit={({ name = "" }) => problemOf(() => createRole(name))}
-          onClose={() => (isAdding.value = false)}
-        />
-      )}
     </section>
   );
 }
 
 function RoleRow(props: { readonly role: Role; readonly known: Access; readonly isWritable: boolean }) {
   const { role, known, isWritable } = props;
-  const dialog = useSignal<Permission | "delete" | null>(null);
-  const close = (): void => void (dialog.value = null);
-  const openDialog = dialog.value;
   const holders = known.users.filter(({ roles }) => roles.includes(role.name)).map(({ name }) => name);
   return (
     <li>
@@ -82,15 +72,7 @@ function RoleRow(props: { readonly role: Role; readonly known: Access; readonly 
                 remove={isWritable ? () => revokePattern(role, one, pattern) : null}
               />
             ))}
-            {isWritable && (
-              <Button kind="plain" onClick={() => (dialog.value = one)}>
-                add
-                <span class="unseen">
-                  {" "}
-                  {one} permission for {role.name}
-                </span>
-              </Button>
-            )}
+            {isWritable && <GrantButton role={role} permission={one} />}
           </span>
         ))}
         {role.ranges && (
@@ -111,42 +93,35 @@ function RoleRow(props: { readonly role: Role; readonly known: Access; readonly 
         </small>
       </div>
       {isWritable && (
-        <Button kind="danger plain" onClick={() => (dialog.value = "delete")}>
-          Delete
-        </Button>
-      )}
-      {(openDialog === "read" || openDialog === "write") && (
-        <FormDialog
-          title={[`Grant ${openDialog} permission to `, visible(role.name)]}
-          action="Add"
-          fields={[
-            {
-              name: "pattern",
-              label: "Keys",
-              isRequired: true,
-              placeholder: "/config/*",
-              ...(openDialog === "read" && { hint: READ_HINT }),
-            },
-          ]}
-          submit={({ pattern = "" }) =>
-            pattern.startsWith("/")
-              ? problemOf(() => grantPattern(role, openDialog, pattern))
-              : Promise.resolve("A key must start with a slash.")
-          }
-          onClose={close}
-        />
-      )}
-      {openDialog === "delete" && (
-        <FormDialog
+        <FormButton
+          label="Delete"
+          kind="danger plain"
           title={["Delete the role ", visible(role.name), "?"]}
           action="Delete"
           isDanger
           submit={() => problemOf(() => deleteRole(role.name))}
-          onClose={close}
         >
           <p>{lossWith(role.name, known)}</p>
-        </FormDialog>
+        </FormButton>
       )}
     </li>
+  );
+}
+
+function GrantButton({ role, permission }: { readonly role: Role; readonly permission: Permission }) {
+  const keys = { name: "pattern", label: "Keys", isRequired: true, placeholder: "/config/*" };
+  return (
+    <FormButton
+      label={["add", <span class="unseen">{` ${permission} permission for ${role.name}`}</span>]}
+      kind="plain"
+      title={[`Grant ${permission} permission to `, visible(role.name)]}
+      action="Add"
+      fields={[permission === "read" ? { ...keys, hint: READ_HINT } : keys]}
+      submit={async ({ pattern = "" }) =>
+        pattern.startsWith("/")
+          ? problemOf(() => grantPattern(role, permission, pattern))
+          : "A key must start with a slash."
+      }
+    />
   );
 }

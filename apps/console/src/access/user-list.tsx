@@ -4,7 +4,7 @@ import { useSignal } from "@preact/signals";
 import { problemOf } from "../keys/writes.ts";
 import { useCredentials } from "../live/live.ts";
 import { Button } from "../parts/button.tsx";
-import { FormDialog, type Field } from "../parts/form-dialog.tsx";
+import { FormButton, type Field } from "../parts/form-dialog.tsx";
 import { notifyProblem } from "../parts/notice.ts";
 import { basic } from "../session/login.tsx";
 import { me } from "../session/me.ts";
@@ -24,16 +24,22 @@ import { visible } from "../parts/whitespace.ts";
 const NAME: Field = { name: "name", label: "Name", isRequired: true };
 
 export function Users({ known }: { readonly known: Access }) {
-  const isAdding = useSignal(false);
   const isWritable = me.value?.isReadOnly !== true;
   return (
     <section>
       <header class="title">
         <h2>Users</h2>
         {isWritable && (
-          <Button icon="plus" onClick={() => (isAdding.value = true)}>
-            New user
-          </Button>
+          <FormButton
+            label="New user"
+            icon="plus"
+            title="New user"
+            action="Create"
+            fields={[NAME, ...newPasswordFields()]}
+            submit={(typed) =>
+              withNewPassword(typed, (password) => createUser(typed["name"] ?? "", password))
+            }
+          />
         )}
       </header>
       {known.users.length === 0 && <p class="note">There are no users yet.</p>}
@@ -42,15 +48,6 @@ export function Users({ known }: { readonly known: Access }) {
           <UserRow key={user.name} user={user} known={known} isWritable={isWritable} />
         ))}
       </ul>
-      {isAdding.value && (
-        <FormDialog
-          title="New user"
-          action="Create"
-          fields={[NAME, ...newPasswordFields()]}
-          submit={(typed) => withNewPassword(typed, (password) => createUser(typed["name"] ?? "", password))}
-          onClose={() => (isAdding.value = false)}
-        />
-      )}
     </section>
   );
 }
@@ -86,15 +83,13 @@ function NewRole({ user, roles }: { readonly user: string; readonly roles: reado
           </option>
         ))}
       </select>
-      {role !== "" && <Button onClick={() => void grant()}>Grant</Button>}
+      {role !== "" && <Button onClick={grant}>Grant</Button>}
     </>
   );
 }
 
 function UserRow(props: { readonly user: User; readonly known: Access; readonly isWritable: boolean }) {
   const { user, known, isWritable } = props;
-  const dialog = useSignal<"password" | "delete" | null>(null);
-  const close = (): void => void (dialog.value = null);
   // The server reports success for revoking root's root role, but root keeps it.
   const isPermanent = (role: string): boolean => user.name === "root" && role === "root";
   const free = known.roles.map(({ name }) => name).filter((name) => !user.roles.includes(name));
@@ -114,33 +109,25 @@ function UserRow(props: { readonly user: User; readonly known: Access; readonly 
       </span>
       {isWritable && (
         <span>
-          <Button kind="plain" onClick={() => (dialog.value = "password")}>
-            Set password
-          </Button>
-          <Button kind="danger plain" onClick={() => (dialog.value = "delete")}>
-            Delete
-          </Button>
+          <FormButton
+            label="Set password"
+            kind="plain"
+            title={["New password for ", visible(user.name)]}
+            action="Set"
+            fields={newPasswordFields()}
+            submit={(typed) => withNewPassword(typed, (password) => changePassword(user.name, password))}
+          />
+          <FormButton
+            label="Delete"
+            kind="danger plain"
+            title={["Delete the user ", visible(user.name), "?"]}
+            action="Delete"
+            isDanger
+            submit={() => problemOf(() => deleteUser(user.name))}
+          >
+            <p>Clients that authenticate as this user will be denied access.</p>
+          </FormButton>
         </span>
-      )}
-      {dialog.value === "password" && (
-        <FormDialog
-          title={["New password for ", visible(user.name)]}
-          action="Set"
-          fields={newPasswordFields()}
-          submit={(typed) => withNewPassword(typed, (password) => changePassword(user.name, password))}
-          onClose={close}
-        />
-      )}
-      {dialog.value === "delete" && (
-        <FormDialog
-          title={["Delete the user ", visible(user.name), "?"]}
-          action="Delete"
-          isDanger
-          submit={() => problemOf(() => deleteUser(user.name))}
-          onClose={close}
-        >
-          <p>Clients that authenticate as this user will be denied access.</p>
-        </FormDialog>
       )}
     </li>
   );

@@ -49,6 +49,16 @@ export function lossWith(role: string, { isEnabled, users }: Access): string {
   return holders.length === 0 ? "No user has this role." : `${holders.join(", ")} will lose its permissions.`;
 }
 
+/** Returns what guests may do with every key: "read", "write", "read and write" or "". */
+export function fullGuestAccess({ roles }: Access): string {
+  const guest = roles.find(({ name }) => name === "guest");
+  // On /v2, a guest's recursive read needs only the directory's own path.
+  const everything = { read: ["*", "/*", "/"], write: ["*", "/*"] };
+  return (["read", "write"] as const)
+    .filter((permission) => guest?.[permission].some((pattern) => everything[permission].includes(pattern)))
+    .join(" and ");
+}
+
 /** The current users and roles, or null before the first read. */
 export const access = signal<Access | null>(null);
 

@@ -16,10 +16,12 @@ import { mayWrite } from "../session/me.ts";
 import type { Change } from "./feed.ts";
 import { Patch } from "./patch.tsx";
 import {
+  canKvctlUndo,
   isAppendedItem,
   isNeeded,
   obstacleTo,
   obstacleToMove,
+  orphansOf,
   restore,
   ConflictError,
   stepsOf,
@@ -35,6 +37,7 @@ const CONFLICTS = [Code.CompareFailed, Code.KeyNotFound, Code.KeyExists];
 /** A transaction and the current nodes of its keys. They are not kept up to date, because a restore is conditional on them. */
 interface Loaded extends Transaction {
   readonly nodes: readonly EventNode[];
+  readonly orphans: readonly string[];
 }
 
 /** What the dialog offers. */
@@ -55,10 +58,10 @@ export function ChangeDialog({ change, onClose }: { readonly change: Change; rea
     try {
       const transaction = loaded.value ?? (await readTransaction(change, signal));
       const keys = transaction.events.map(({ node }) => node.key ?? "");
-      loaded.value = {
-        ...transaction,
-        nodes: mayWrite(change.key) ? (await readNodes(keys, signal)).nodes : [],
-      };
+      const isWritable = mayWrite(change.key);
+      const nodes = isWritable ? (await readNodes(keys, signal)).nodes : [];
+      const orphans = isWritable ? await orphansOf(transaction.events, nodes) : [];
+      loaded.value = { ...transaction, nodes, orphans };
     } catch (error) {
       if (!signal.aborted) problem.value = messageOf(error);
     }
@@ -137,7 +140,7 @@ function offerOf(loaded: Loaded, isAlone: boolean, chosenSide: Side | null): Off
   const obstacle =
     (loaded.size === 1 ? null : obstacleToMove(loaded.event)) ??
     (isAlone ? null : obstacleToWhole(loaded)) ??
-    obstacleTo(steps, Date.now());
+    obstacleTo(steps, Date.now(), loaded.orphans);
   return { steps, side, hasChanged, obstacle };
 }
 
@@ -223,19 +226,23 @@ function effectOf({ steps }: Offer): string {
   return `${effect}, unless the key changes first.`;
 }
 
-function Obstacle({ offer, transaction, onSide }: OfferProps & { readonly transaction: Transaction }) {
-  const { event, events, size } = transaction;
+function Obstacle({ offer, transaction, onSide }: OfferProps & { readonly transaction: Loaded }) {
+  const { event, events, size, nodes, orphans } = transaction;
   const hasItems = events.some(({ node }) => isAppendedItem(node.key ?? ""));
   const command = `kvctl undo --change ${event.node.modifiedIndex}${hasItems ? " --queues" : ""}`;
+  const leftAlone = stepsOf(events, nodes, "before").filter(
+    (step) => orphans.includes(step.key) || !canKvctlUndo(step, Date.now()),
+  );
   const hasAdvice =
-    event.action !== "expire" && (size !== 1 || hasItems || (event.prevNode ?? event.node).dir === true);
+    leftAlone.length < (size ?? 1) && (size !== 1 || hasItems || (event.prevNode ?? event.node).dir === true);
   return (
     <>
       {offer.obstacle !== obstacleToWhole(transaction) && <SideChoice offer={offer} onSide={onSide} />}
       <p class="warning">{offer.obstacle}</p>
       {hasAdvice && (
         <p class="note">
-          Run <code>{command}</code> as a user who may write all of the keys.
+          Run <code>{command}</code> as a user who may write all of the keys. It leaves locks and deleted keys
+          with a TTL alone.
         </p>
       )}
     </>

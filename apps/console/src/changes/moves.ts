@@ -1,7 +1,7 @@
 // Recognizes the moves of v3 keys. If a key's path becomes a directory, the key moves to that directory's `~value`. The
 // stream reports a move as a deletion and a creation, although no client has deleted the key.
 
-import { parentOf } from "../keys/path.ts";
+import { homeOf, isValuePath } from "../../../../packages/store/src/key-space/key-mapping.ts";
 import type { KeyEvent } from "../live/messages.ts";
 
 /** An event. If it has `isMove`, it stands for the preceding deletion too. */
@@ -15,11 +15,6 @@ export function joinMoves(events: readonly KeyEvent[]): JoinedEvent[] {
   });
 }
 
-/** Reports whether a path names the file that holds the value of its directory's v3 key. */
-export function isValuePath(path: string): boolean {
-  return path.endsWith("/~value");
-}
-
 function isMove(removal: KeyEvent | undefined, creation: KeyEvent | undefined): boolean {
   if (removal?.action !== "delete" || creation?.action !== "create") return false;
   const [{ node, prevNode }, { key = "", value, valueBase64, modifiedIndex }] = [removal, creation.node];
@@ -31,11 +26,4 @@ function isMove(removal: KeyEvent | undefined, creation: KeyEvent | undefined): 
     prevNode?.value === value &&
     prevNode?.valueBase64 === valueBase64
   );
-}
-
-/** Returns the path that a key had before any move. */
-function homeOf(path: string): string {
-  let home = path;
-  while (isValuePath(home)) home = parentOf(home);
-  return home;
 }

@@ -2,8 +2,10 @@
 // like in the editor, which needs no feature level and offers an undo. Several keys are written in one transaction.
 
 import { field } from "@kv/client/internal";
+import { isValuePath } from "../../../../packages/store/src/key-space/key-mapping.ts";
 import { undoObstacle, type Lifetime, type UndoObstacle } from "../../../kvctl/src/history/undo-cases.ts";
 import { isOwned, isQueueItem, NOT_RESTORED } from "../holders/ownership.ts";
+import { hasLostDirectory, LOST_DIRECTORY } from "../keys/directory-ttl.tsx";
 import { isRemoval } from "../keys/names.ts";
 import { expiryOf, isSameContent, readNodes, valueOf, type Expiry, type StoredValue } from "../keys/value.ts";
 import { createValue, deleteValue, replaceValue, whileSame } from "../keys/writes.ts";
@@ -12,7 +14,6 @@ import { count } from "../parts/format.ts";
 import { notify } from "../parts/notice.ts";
 import { ConsoleError, requestJson } from "../session/api.ts";
 import { valueField } from "../session/wire.ts";
-import { isValuePath } from "./moves.ts";
 
 const TXN_BODY_MAX_BYTES = 1_048_576;
 
@@ -61,9 +62,14 @@ export function obstacleToMove({ action, node }: KeyEvent): string | null {
 }
 
 /** Returns why the steps cannot be applied, or null if they can. */
-export function obstacleTo(steps: readonly Step[], nowMs: number): string | null {
+export function obstacleTo(
+  steps: readonly Step[],
+  nowMs: number,
+  orphans: readonly string[] = [],
+): string | null {
   const obstacle = steps.map((step) => obstacleToStep(step, nowMs)).find((text) => text !== null);
   if (obstacle !== undefined) return obstacle;
+  if (steps.some(({ key, target }) => target !== undefined && orphans.includes(key))) return LOST_DIRECTORY;
   return steps.length > 1 && new Blob([JSON.stringify(txnOf(steps))]).size > TXN_BODY_MAX_BYTES
     ? "The values are too large for one transaction."
     : null;
@@ -76,11 +82,32 @@ function obstacleToStep(step: Step, nowMs: number): string | null {
   if (event.action === "expire") return "An expiry cannot be reverted.";
   if (!isNeeded(step)) return null;
   if (current?.dir === true) return "A directory has replaced the key.";
-  // The server rejects a write with a lease that has ended.
-  const facts = { isQueueItem: isAppendedItem(step.key), isLeaseAlive: true, nowMs };
-  const obstacle = undoObstacle(lifetimeOf(current, nowMs), lifetimeOf(target, nowMs), facts);
+  const obstacle = ruleFor(step, nowMs);
   if (obstacle === "owned" && target !== undefined && isOwned(target)) return NOT_RESTORED;
   return obstacle && OBSTACLES[obstacle];
+}
+
+function ruleFor({ key, current, target }: Step, nowMs: number): UndoObstacle | null {
+  // The server rejects a write with a lease that has ended.
+  const facts = { isQueueItem: isAppendedItem(key), isLeaseAlive: true, nowMs };
+  return undoObstacle(lifetimeOf(current, nowMs), lifetimeOf(target, nowMs), facts);
+}
+
+/** Reports whether `kvctl undo`, if need be with `--queues`, applies a step. It leaves directories with a TTL alone. */
+export function canKvctlUndo(step: Step, nowMs: number): boolean {
+  const { action, node, prevNode } = step.event;
+  if (action === "expire") return false;
+  if ((prevNode ?? node).dir === true) return (prevNode?.expiration ?? node.expiration) === undefined;
+  return (ruleFor(step, nowMs) ?? "queue") === "queue";
+}
+
+/** Returns the keys of `events` that do not exist, and whose directory with a TTL has been removed since. */
+export async function orphansOf(events: readonly KeyEvent[], nodes: readonly EventNode[]): Promise<string[]> {
+  const missing = stepsOf(events, nodes, "before").filter(({ current }) => current === undefined);
+  const areLost = await Promise.all(
+    missing.map(({ key, event }) => hasLostDirectory(key, event.node.modifiedIndex)),
+  );
+  return missing.filter((_, at) => areLost[at]).map(({ key }) => key);
 }
 
 /** Reports whether a key is named like the items that a queue appends. */
@@ -101,7 +128,7 @@ export function warningOf(step: Step): string | null {
   if (!isNeeded(step)) return null;
   if (target === undefined)
     return isQueueItem(key) ? "is deleted. If it is a queue item, its job never runs." : null;
-  if (target.lease !== undefined) return `is restored with its lease ${target.lease}, and expires with it.`;
+  if (target.lease !== undefined) return `is restored with its lease ${target.lease}, unless that has ended.`;
   if (target.expiration !== undefined)
     return current?.expiration === undefined
       ? "is restored with its remaining TTL."
@@ -126,10 +153,11 @@ export async function restore(shown: readonly Step[], gone: AbortSignal): Promis
     shown.map(({ key }) => key),
     new AbortController().signal,
   );
-  if (gone.aborted) return;
   const steps = shown.map((step) => ({ ...step, current: nodes.find(({ key }) => key === step.key) }));
   if (steps.some(({ current }, at) => !isSameState(current, shown[at]?.current))) throw new ConflictError();
-  const obstacle = obstacleTo(steps, Date.now());
+  const events = steps.map(({ event }) => event);
+  const obstacle = obstacleTo(steps, Date.now(), await orphansOf(events, nodes));
+  if (gone.aborted) return;
   if (obstacle !== null) throw new ConsoleError(obstacle);
   if (steps.length === 1 && steps[0] !== undefined) return restoreKey(steps[0]);
   await requestJson("/kv/txn", { method: "POST", json: txnOf(steps) });

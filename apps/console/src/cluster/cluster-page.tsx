@@ -1,9 +1,10 @@
 // The Cluster page: a health summary, two charts and a card per member.
 
 import { formatSize } from "@kv/shared/size";
+import type { ComponentChildren } from "preact";
 import { age, number } from "../parts/format.ts";
 import { Chart } from "./chart.tsx";
-import { describeFaults, healthOf } from "./health.ts";
+import { describeFaults, healthOf, type Health } from "./health.ts";
 import { BackupButton, TransferButton } from "./operations.tsx";
 import { lagOf, memberName, type ClusterView, type MemberView } from "./view.ts";
 import { cluster, clusterProblem, samples } from "./watch.ts";
@@ -16,7 +17,7 @@ export function ClusterPage() {
         <HealthBanner
           state="down"
           title="This member is unreachable"
-          detail={`${clusterProblem.value} Retrying every 2 seconds. Other members may be healthy, and each serves this console.`}
+          detail={`${clusterProblem.value} Retrying every 2 seconds. Other members may be healthy.`}
         />
       </main>
     );
@@ -64,14 +65,16 @@ export function ClusterPage() {
   );
 }
 
-function HealthBanner(props: { readonly state: string; readonly title: string; readonly detail: string }) {
+/** A coloured summary, followed by its actions. */
+export function HealthBanner(props: Health & { readonly children?: ComponentChildren }) {
   return (
     <section class={`verdict ${props.state}`} role="status">
       <span class="dot" />
-      <div>
+      <div class="space">
         <h1>{props.title}</h1>
         <p>{props.detail}</p>
       </div>
+      {props.children}
     </section>
   );
 }

@@ -1,24 +1,17 @@
 // Operator actions on the Cluster page: leader transfer and backup download. Both need the root role.
 
-import { useSignal } from "@preact/signals";
 import { problemOf } from "../keys/writes.ts";
 import { Button } from "../parts/button.tsx";
 import { download } from "../parts/files.ts";
-import { FormDialog } from "../parts/form-dialog.tsx";
+import { FormButton } from "../parts/form-dialog.tsx";
 import { notify, notifyProblem } from "../parts/notice.ts";
 import { client, requestJson } from "../session/api.ts";
 import { me } from "../session/me.ts";
 import { memberName, type ClusterView, type MemberView } from "./view.ts";
 
 /** Offers to make `member` the leader. Only the leader accepts the request, so others link to its console. */
-export function TransferButton({
-  member,
-  view,
-}: {
-  readonly member: MemberView;
-  readonly view: ClusterView;
-}) {
-  const isOpen = useSignal(false);
+export function TransferButton(props: { readonly member: MemberView; readonly view: ClusterView }) {
+  const { member, view } = props;
   const leader = view.members.find(({ id }) => id === view.leader);
   const isVoting = member.isLearner !== true && member.quorumFault === null;
   const isEligible = member !== leader && member.status !== null && isVoting;
@@ -30,33 +23,29 @@ export function TransferButton({
   };
   return (
     <div class="buttons">
-      <Button onClick={() => (isOpen.value = true)}>Make leader</Button>
-      {isOpen.value && (
-        <FormDialog
-          title={`Transfer leadership to ${memberName(member)}?`}
-          action="Transfer"
-          isDisabled={() => !isOnLeader}
-          submit={() => problemOf(transfer)}
-          onClose={() => (isOpen.value = false)}
-        >
-          {isOnLeader ? (
-            <p>Writes pause briefly during the transfer.</p>
-          ) : (
-            <p>
-              Only the leader can transfer leadership. Open{" "}
-              <a href={`${leader.clientUrls[0]}/ui/#/cluster`}>the console of {memberName(leader)}</a>, or run{" "}
-              <code>kvctl member transfer-leader {member.id}</code>.
-            </p>
-          )}
-        </FormDialog>
-      )}
+      <FormButton
+        label="Make leader"
+        title={`Transfer leadership to ${memberName(member)}?`}
+        action="Transfer"
+        isDisabled={() => !isOnLeader}
+        submit={() => problemOf(transfer)}
+      >
+        {isOnLeader ? (
+          <p>Writes pause briefly during the transfer.</p>
+        ) : (
+          <p>
+            Only the leader can transfer leadership. Open{" "}
+            <a href={`${leader.clientUrls[0]}/ui/#/cluster`}>the console of {memberName(leader)}</a>, or run{" "}
+            <code>kvctl member transfer-leader {member.id}</code>.
+          </p>
+        )}
+      </FormButton>
     </div>
   );
 }
 
 /** Downloads a backup. Without a leader, it takes this member's possibly stale state. */
 export function BackupButton({ view }: { readonly view: ClusterView }) {
-  const isBusy = useSignal(false);
   if (me.value?.isRoot !== true || !view.canBackUp) return null;
   const isStale = view.leader === null;
   const backUp = async (): Promise<void> => {
@@ -70,15 +59,10 @@ export function BackupButton({ view }: { readonly view: ClusterView }) {
     );
     download(/filename="(.+)"/.exec(disposition)?.[1] ?? "kv.backup", chunks);
   };
-  const onClick = async (): Promise<void> => {
-    isBusy.value = true;
-    notifyProblem(await problemOf(backUp));
-    isBusy.value = false;
-  };
   return (
     <p class="buttons">
-      <Button icon="down" isDisabled={isBusy.value} onClick={() => void onClick()}>
-        {isBusy.value ? "Downloading…" : isStale ? "Download backup (may be stale)" : "Download backup"}
+      <Button icon="down" onClick={() => problemOf(backUp).then(notifyProblem)}>
+        {isStale ? "Download backup (may be stale)" : "Download backup"}
       </Button>
     </p>
   );

@@ -16,7 +16,7 @@ import { mayWrite } from "../session/me.ts";
 import { ListingHeader, Remaining, useListing, type HeldKey } from "./listing.tsx";
 import { DELETION_EFFECTS, labelOf } from "./ownership.ts";
 import { PREVIEW_UNITS } from "../keys/directories.ts";
-import { visible, visibleKey } from "../parts/whitespace.ts";
+import { visible, visibleKey, visiblePreview } from "../parts/whitespace.ts";
 
 const PAGE_LOCKS = 20;
 
@@ -124,7 +124,7 @@ function Label({ held }: { readonly held: HeldKey }) {
   const { value } = held;
   const label = isV3(held) ? value : labelOf(value);
   if (label === "") return <span class="soft">none</span>;
-  return <code class="side">{visible(value.length < PREVIEW_UNITS ? label : `${label}…`)}</code>;
+  return <code class="side">{visiblePreview(label, PREVIEW_UNITS - (value.length - label.length))}</code>;
 }
 
 async function deleteKey({ key, value }: HeldKey, gone: AbortSignal): Promise<void> {

@@ -11,7 +11,7 @@ import { linkTo, route } from "../route.ts";
 import { ListingHeader, Remaining, useListing, type HeldKey } from "./listing.tsx";
 import type { ComponentChildren } from "preact";
 import { PREVIEW_UNITS } from "../keys/directories.ts";
-import { visible, visibleKey, visibleStart } from "../parts/whitespace.ts";
+import { visible, visibleKey, visiblePreview } from "../parts/whitespace.ts";
 
 const PAGE_ROWS = 50;
 const DEPARTURES_SHOWN = 20;
@@ -54,7 +54,7 @@ export function ServicesPage() {
                     <a href={linkTo("keys", instance.key)}>{visible(nameOf(instance.key))}</a>
                   </td>
                   <td>
-                    <code class="side">{visibleStart(instance.value, PREVIEW_UNITS)}</code>
+                    <code class="side">{visiblePreview(instance.value, PREVIEW_UNITS)}</code>
                   </td>
                   <td class="figure">{ageOf(instance.createdIndex) ?? "–"}</td>
                   <Remaining of={instance} atMs={atMs} />
@@ -108,7 +108,7 @@ function Departures({ ageOf }: { readonly ageOf: AgeOf }) {
               <time>{whenOf(change, ageOf) ?? `index ${change.index}`}</time>
             </p>
             <p class="side">
-              <code>{visible(change.before ?? "")}</code>
+              <code>{visiblePreview(change.before ?? "", PREVIEW_UNITS)}</code>
             </p>
           </li>
         ))}

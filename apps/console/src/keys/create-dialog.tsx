@@ -1,6 +1,6 @@
 // Creates a key or directory. It never overwrites an existing one.
 
-import { FormDialog, type Field } from "../parts/form-dialog.tsx";
+import { FormButton, type Field } from "../parts/form-dialog.tsx";
 import { goTo } from "../route.ts";
 import { parseTtl } from "./drafts.ts";
 import { tidyKey } from "./path.ts";
@@ -9,12 +9,19 @@ import { createDirectory, createValue, problemOf } from "./writes.ts";
 const VALUE: Field = { name: "value", label: "Value", kind: "long" };
 const TTL: Field = { name: "ttl", label: "TTL (seconds)", kind: "number", placeholder: "never" };
 
-export function CreateDialog(props: {
+/** The buttons that create a key or a subdirectory in `directory`, which need not exist. */
+export function CreateButtons({ directory }: { readonly directory: string }) {
+  return [false, true].map((isDirectory) => <CreateButton directory={directory} isDirectory={isDirectory} />);
+}
+
+function CreateButton({
+  directory,
+  isDirectory,
+}: {
   readonly directory: string;
   readonly isDirectory: boolean;
-  readonly onClose: () => void;
 }) {
-  const { directory, isDirectory, onClose } = props;
+  const title = isDirectory ? "New directory" : "New key";
   const name: Field = {
     name: "name",
     label: "Name",
@@ -36,12 +43,14 @@ export function CreateDialog(props: {
     });
   };
   return (
-    <FormDialog
-      title={isDirectory ? "New directory" : "New key"}
+    <FormButton
+      label={title}
+      icon={isDirectory ? "folder" : "plus"}
+      kind={isDirectory ? undefined : "main"}
+      title={title}
       action="Create"
       fields={isDirectory ? [name, TTL] : [name, VALUE, TTL]}
       submit={submit}
-      onClose={onClose}
     />
   );
 }

@@ -9,6 +9,7 @@ import { count } from "../parts/format.ts";
 import { goTo } from "../route.ts";
 import { requestJson } from "../session/api.ts";
 import { encodeKey, nameOf, parentOf } from "./path.ts";
+import { DirectoryClaim, ValueClaim, type KeyGroup } from "./undo-claims.tsx";
 import { expiryOf, type StoredValue } from "./value.ts";
 import { deleteDirectory, deleteValue, problemOf } from "./writes.ts";
 import { visible } from "../parts/whitespace.ts";
@@ -35,7 +36,7 @@ export function DeleteValueDialog(props: { readonly value: StoredValue; readonly
 
 function Effects({ value }: { readonly value: StoredValue }) {
   const ownership = ownershipOf(value.key, value.text, expiryOf(value));
-  if (ownership === null) return <p>Clients see the deletion immediately. You can undo it for 30 seconds.</p>;
+  if (ownership === null) return <ValueClaim value={value} />;
   if (ownership === "claim")
     return <p>This key claims a queue item. {DELETION_EFFECTS.claim} This cannot be undone.</p>;
   return (
@@ -55,6 +56,7 @@ interface Count {
   readonly hasLocks: boolean;
   readonly keys: number;
   readonly directories: number;
+  readonly groups: readonly KeyGroup[];
 }
 
 export function DeleteDirectoryDialog(props: { readonly path: string; readonly onClose: () => void }) {
@@ -94,8 +96,9 @@ export function DeleteDirectoryDialog(props: { readonly path: string; readonly o
       <p>
         {inside.value === null ? "Counting…" : <b>{describe(inside.value)}</b>}
         {inside.value !== null &&
-          " will be deleted, along with any hidden keys (_name), which are not counted. This cannot be undone. To restore an export, create the directory again and import it."}
+          " will be deleted, along with any hidden keys (_name), which are not counted."}
       </p>
+      {inside.value !== null && <DirectoryClaim path={path} groups={inside.value.groups} />}
       {inside.value?.hasLocks === true && (
         <p class="warning">
           This also releases a lock or election. Its holder keeps working until its next heartbeat, although

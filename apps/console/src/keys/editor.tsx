@@ -62,7 +62,7 @@ export function Editor({ draft, now }: { readonly draft: Draft; readonly now: Sh
           <ConflictingValue before={base} now={conflicting} />
           <p class="buttons">
             <Button onClick={() => dropDraft(key)}>Discard my draft</Button>
-            <Button kind="danger" onClick={() => void overwrite(key, conflicting)}>
+            <Button kind="danger" onClick={() => overwrite(key, conflicting)}>
               Overwrite
             </Button>
           </p>
@@ -75,7 +75,7 @@ export function Editor({ draft, now }: { readonly draft: Draft; readonly now: Sh
           </h2>
           <p class="buttons">
             <Button onClick={() => dropDraft(key)}>Discard my draft</Button>
-            <Button kind="main" onClick={() => void createFromDraft(key)}>
+            <Button kind="main" onClick={() => createFromDraft(key)}>
               Recreate key
             </Button>
           </p>

@@ -10,7 +10,7 @@ import { linkTo } from "../route.ts";
 import { messageOf } from "../session/api.ts";
 import { PREVIEW_UNITS, previewOf, type Directory } from "./directories.ts";
 import { readNodes, type ReadResult } from "./value.ts";
-import { visible, visibleStart } from "../parts/whitespace.ts";
+import { visible, visiblePreview } from "../parts/whitespace.ts";
 
 /** One transaction reads a page's values, and a transaction has at most 128 reads. */
 const PAGE_ROWS = 100;
@@ -75,7 +75,7 @@ function Table(
             {visible(name)}
             {found.names.isDirectory(name) && "/"}
           </a>
-          <code>{visibleStart(preview(name) ?? "", PREVIEW_UNITS)}</code>
+          <code>{visiblePreview(preview(name) ?? "", PREVIEW_UNITS)}</code>
         </li>
       ))}
     </ul>

@@ -5,6 +5,8 @@ import { ChangeLine } from "../changes/change-line.tsx";
 import { Button } from "../parts/button.tsx";
 import { Problem } from "../parts/problem.tsx";
 import { linkTo } from "../route.ts";
+import { mayWrite, me } from "../session/me.ts";
+import { CreateButtons } from "./create-dialog.tsx";
 import { DirectoryView } from "./directory-view.tsx";
 import { drafts } from "./drafts.ts";
 import { Editor } from "./editor.tsx";
@@ -35,6 +37,11 @@ export function KeysPage() {
 function Content({ now }: { readonly now: Shown }) {
   const draft = drafts.value.get(now.key);
   if (draft !== undefined) return <Editor key={now.key} draft={draft} now={now} />;
+  // A permission can name a directory that does not exist yet, or that the user cannot read.
+  const isGranted =
+    mayWrite(`${now.key}/new`) &&
+    me.value?.write.some((one) => one.replace(/\/?\*$/, "/*") === `${now.key}/*`) === true;
+  const createButtons = isGranted && <CreateButtons directory={now.key} />;
   switch (now.kind) {
     case "loading":
       return <Path path={now.key} />;
@@ -53,9 +60,12 @@ function Content({ now }: { readonly now: Shown }) {
             {now.hasExpired
               ? "This key has expired."
               : now.last === null
-                ? "Key not found."
+                ? isGranted
+                  ? "This directory does not exist. Its first key creates it."
+                  : "Key not found."
                 : "This key was deleted."}
           </p>
+          {isGranted && <div class="buttons">{createButtons}</div>}
           {now.last?.bytes === null && now.last.text !== "" && (
             <div class="value plain gone">
               <pre>{visibleStart(now.last.text, 10_000)}</pre>
@@ -70,9 +80,10 @@ function Content({ now }: { readonly now: Shown }) {
     <>
       <Path path={now.key} />
       <Problem text={now.isDenied ? DENIED : `Failed to read this key: ${now.message}`} />
-      <p class="buttons">
-        <Button onClick={() => void refresh()}>Retry</Button>
-      </p>
+      <div class="buttons">
+        {createButtons}
+        <Button onClick={refresh}>Retry</Button>
+      </div>
     </>
   );
 }

@@ -13,6 +13,7 @@ import { clock } from "../parts/format.ts";
 import { mayWrite } from "../session/me.ts";
 import { Code, LineNumbers } from "./code.tsx";
 import { DeleteValueDialog } from "./delete-dialog.tsx";
+import { DirectoryTtl } from "./directory-ttl.tsx";
 import { beginDraft } from "./drafts.ts";
 import { CommandHint, HistoryLink, Path } from "./heading.tsx";
 import { oneLineOf, spreadJson } from "./json.ts";
@@ -56,7 +57,7 @@ export function ValueView({ value }: { readonly value: StoredValue }) {
           </Button>
         )}
         {isWritable && value.bytes !== null && (
-          <Button icon="up" onClick={() => void replaceByFile(value)}>
+          <Button icon="up" onClick={() => replaceByFile(value)}>
             Replace with file
           </Button>
         )}
@@ -85,6 +86,7 @@ export function Facts({ value }: { readonly value: StoredValue }) {
       <li>{value.bytes !== null ? "binary" : value.isJson ? "JSON" : "text"}</li>
       <li>{formatSize(value.sizeBytes)}</li>
       {value.expiresAtMs !== null && <Expiry value={value} />}
+      <DirectoryTtl path={value.key} />
       {value.lease !== null && <li>Lease {value.lease}</li>}
       <li>Modified index {value.modifiedIndex}</li>
       <li>Created index {value.createdIndex}</li>

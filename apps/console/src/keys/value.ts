@@ -3,6 +3,7 @@
 import type { EventNode } from "../live/messages.ts";
 import { client } from "../session/api.ts";
 import { fromClient } from "../session/wire.ts";
+import { BINARY } from "../parts/whitespace.ts";
 import { isJson } from "./json.ts";
 
 /** A key and its value. */
@@ -31,9 +32,6 @@ export interface ReadResult {
 
 type Content = Pick<StoredValue, "text" | "bytes">;
 
-/** Control characters, which a textarea would not preserve. */
-const CONTROLS = /[^\P{Cc}\t\n\r]/u;
-
 /** Reads up to 128 keys from this member, without waiting for a quorum. */
 export async function readNodes(keys: readonly string[], signal: AbortSignal): Promise<ReadResult> {
   const txn = client().txn();
@@ -50,7 +48,7 @@ export function valueOf(node: EventNode): StoredValue {
 }
 
 function textValue(node: EventNode, text: string): StoredValue {
-  const bytes = CONTROLS.test(text) || hasMixedLineEnds(text) ? new TextEncoder().encode(text) : null;
+  const bytes = BINARY.test(text) || hasMixedLineEnds(text) ? new TextEncoder().encode(text) : null;
   const secondsLeft = secondsLeftOf(node);
   return {
     key: node.key ?? "",

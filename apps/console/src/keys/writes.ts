@@ -6,6 +6,7 @@ import type { ComponentChildren } from "preact";
 import { NOT_RESTORED, ownershipOf } from "../holders/ownership.ts";
 import { client, Code, ConsoleError, isCode, messageOf } from "../session/api.ts";
 import { offerUndo, notify } from "../parts/notice.ts";
+import { hasLostDirectory, LOST_DIRECTORY } from "./directory-ttl.tsx";
 import { nameOf } from "./path.ts";
 import { readValue } from "./shown.ts";
 import { expiryOf, isSameContent, type Expiry, type StoredValue } from "./value.ts";
@@ -46,10 +47,12 @@ export async function replaceValue(base: StoredValue, content: Content, expiry: 
   const index = await write(base.key, content, expiry, base);
   const held = typeof content === "string" ? { text: content, bytes: null } : { text: "", bytes: content };
   const saved = { ...base, ...held, modifiedIndex: index };
-  offerUndo(report("Saved", base.key), base.key, () =>
-    // If a client has refreshed the TTL since the save, keep that TTL, because the client relies on it.
-    whileSame(saved, (now) => restore(now === saved ? base : { ...base, expiresAtMs: now.expiresAtMs }, now)),
-  );
+  // If a client has set a TTL or lease since the save, keep it, because the client relies on it.
+  const undone = (now: StoredValue): StoredValue =>
+    now === saved || expiryOf(now) === null
+      ? base
+      : { ...base, expiresAtMs: now.expiresAtMs, lease: now.lease };
+  offerUndo(report("Saved", base.key), base.key, () => whileSame(saved, (now) => restore(undone(now), now)));
 }
 
 /** @throws {EtcdError} with code 105 if the key exists. */
@@ -113,6 +116,8 @@ async function restore(previous: StoredValue, current: StoredValue | null): Prom
   const { key, text, bytes, expiresAtMs } = previous;
   if (expiresAtMs !== null && expiresAtMs <= performance.now())
     throw new ConsoleError("Cannot undo: the previous value's TTL has expired.");
+  if (current === null && (await hasLostDirectory(key, previous.modifiedIndex)))
+    throw new ConsoleError(LOST_DIRECTORY);
   await write(key, bytes ?? text, expiryOf(previous), current);
 }
 

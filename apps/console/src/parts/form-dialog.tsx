@@ -1,8 +1,10 @@
 // A modal dialog with input fields, a submit action and an error message. The browser traps the focus.
 
 import { useSignal } from "@preact/signals";
-import type { ComponentChildren } from "preact";
+import type { ComponentChildren, ComponentProps } from "preact";
 import { useId, useLayoutEffect, useRef } from "preact/hooks";
+import { Button } from "./button.tsx";
+import { useAction } from "./clicks.ts";
 import { Problem } from "./problem.tsx";
 import { visibleKey } from "./whitespace.ts";
 
@@ -40,7 +42,6 @@ export function FormDialog(props: {
   const titleId = useId();
   const values = useSignal(Object.fromEntries(fields.map(({ name }) => [name, ""])));
   const problem = useSignal<string | null>(null);
-  const isBusy = useSignal(false);
   const closing = useRef(new AbortController()).current;
   // Open before the first paint, so that no keystroke is lost.
   useLayoutEffect(() => {
@@ -51,22 +52,19 @@ export function FormDialog(props: {
       if (before instanceof HTMLElement) before.focus();
     };
   }, []);
-  const send = async (event: Event): Promise<void> => {
-    event.preventDefault();
-    if (isBusy.value) return;
-    isBusy.value = true;
+  const [isBusy, send] = useAction(async () => {
     problem.value = await submit(values.value, closing.signal);
-    isBusy.value = false;
     if (closing.signal.aborted) return; // another dialog may be open by now
     if (problem.value === null) onClose();
+  });
+  const onSubmit = (event: Event): void => {
+    event.preventDefault();
+    send();
   };
   const onKeyDown = (event: KeyboardEvent): void => {
     // Many users press Escape by habit after typing a long text, which would then be lost.
     const hasText = fields.some(({ name, kind }) => kind === "long" && values.value[name] !== "");
     if (event.key === "Escape" && hasText) event.preventDefault();
-    // Ignore auto-repeat from the Enter that opened the dialog, which would confirm it unread.
-    if (event.key === "Enter" && event.repeat && !(event.target instanceof HTMLTextAreaElement))
-      event.preventDefault();
   };
   return (
     <dialog
@@ -76,7 +74,7 @@ export function FormDialog(props: {
       onClose={onClose}
       onKeyDown={onKeyDown}
     >
-      <form onSubmit={(event) => void send(event)}>
+      <form onSubmit={onSubmit}>
         <h2 id={titleId}>{title}</h2>
         {children}
         {fields.map((field) => (
@@ -93,7 +91,7 @@ export function FormDialog(props: {
             <button
               type="submit"
               class={`button ${isDanger === true ? "danger" : "main"}`}
-              disabled={isBusy.value || isDisabled?.(values.value) === true}
+              disabled={isBusy || isDisabled?.(values.value) === true}
             >
               {action}
             </button>
@@ -104,6 +102,23 @@ export function FormDialog(props: {
         </p>
       </form>
     </dialog>
+  );
+}
+
+/** A button that opens a {@link FormDialog}. */
+export function FormButton(
+  props: Omit<ComponentProps<typeof FormDialog>, "onClose"> &
+    Pick<ComponentProps<typeof Button>, "icon" | "kind"> & { readonly label: ComponentChildren },
+) {
+  const { label, icon, kind, ...dialog } = props;
+  const isOpen = useSignal(false);
+  return (
+    <>
+      <Button icon={icon} kind={kind} onClick={() => (isOpen.value = true)}>
+        {label}
+      </Button>
+      {isOpen.value && <FormDialog {...dialog} onClose={() => (isOpen.value = false)} />}
+    </>
   );
 }
 

@@ -10,7 +10,8 @@ export interface Notice {
   readonly isProblem: boolean;
 }
 
-const UNDO_MS = 30_000;
+/** How long a notice offers its undo. */
+export const UNDO_MS = 30_000;
 const NOTICE_MS = 8_000;
 const SHOWN_MAX = 3;
 
@@ -36,6 +37,16 @@ export function notifyProblem(text: string | null): void {
  */
 export function offerUndo(text: ComponentChildren, about: string, act: () => Promise<void>): void {
   put({ text, undo: { about, act }, isProblem: false });
+}
+
+/** Shows a notice for its full time again, unless it has been removed. */
+export function renewNotice(notice: Notice): void {
+  if (pending.value.includes(notice)) put({ ...notice });
+}
+
+/** Removes all notices, which hold the keys and values of the user who has caused them. */
+export function clearNotices(): void {
+  pending.value = [];
 }
 
 export function dismissNotice(notice: Notice): void {

@@ -7,6 +7,9 @@ const OTHER_MARK = "□";
 const LEGEND = "Whitespace: · space, → tab, ↵ newline, ← CR, ° no-break space, □ other";
 const MARKS_MAX = 80;
 
+/** Control characters, which a textarea would not preserve, and the lone surrogates that stand for invalid UTF-8. */
+export const BINARY = /[^\P{Cc}\t\n\r]|[\udc80-\udcff]/u;
+
 /** A text in three parts, such as a match and its context. */
 export type Parts = readonly [before: string, middle: string, after: string];
 
@@ -42,9 +45,15 @@ export function visibleStart(text: string, limit: number): ComponentChildren {
   return visible(text.length < limit ? text : `${text.slice(0, limit)}…`);
 }
 
+/** Like {@link visibleStart}, for a value that may be binary. */
+export function visiblePreview(text: string, limit: number): ComponentChildren {
+  return BINARY.test(text) ? "(binary)" : visibleStart(text, limit);
+}
+
 /** Renders a text with a highlighted middle, whose own outer whitespace is marked too. */
 export function visibleParts([before, middle, after]: Parts): ComponentChildren {
   const whole = before + middle + after;
+  if (BINARY.test(whole)) return "(binary)";
   const [leading, content] = splitOuter(whole);
   const context = (start: number, end: number): ComponentChildren => {
     const clamp = (at: number): number => Math.min(end, Math.max(start, at));

@@ -2,8 +2,11 @@
 
 import { useSignal } from "@preact/signals";
 import { useRef } from "preact/hooks";
+import { keyOfPath, pathOfKey } from "../../../../packages/store/src/key-space/key-mapping.ts";
 import { isUnwatched } from "../changes/history.ts";
 import { encodeKey, tidyKey } from "../keys/path.ts";
+import { readNodes } from "../keys/value.ts";
+import { problemOf } from "../keys/writes.ts";
 import { readableDirectories } from "../live/patterns.ts";
 import { useView, type Source } from "../live/view.ts";
 import { Icon } from "../parts/icon.tsx";
@@ -59,6 +62,22 @@ async function find(text: string, gone: AbortSignal, delayMs: number): Promise<F
   };
 }
 
+/** Returns the path of a typed key. A v3 key such as `/a//b` or `/_x` is stored at an escaped path. */
+async function pathOfTyped(typed: string): Promise<string> {
+  const [plain, escaped] = [tidyKey(typed), pathOfKey(typed)];
+  let existing: string | undefined;
+  // After a failed read, the page of the plain path reports the error.
+  if (plain !== escaped)
+    await problemOf(async () => {
+      const { nodes } = await readNodes(
+        plain === typed ? [plain, escaped] : [escaped],
+        new AbortController().signal,
+      );
+      existing = nodes[0]?.key;
+    });
+  return existing ?? plain;
+}
+
 export function SearchBox() {
   const field = useRef<HTMLInputElement>(null);
   const text = useSignal("");
@@ -84,7 +103,7 @@ export function SearchBox() {
     } else if (event.key === "ArrowDown") chosen.value = Math.min(hits.length - 1, chosen.value + 1);
     else if (event.key === "ArrowUp") chosen.value = Math.max(isKey ? -1 : 0, chosen.value - 1);
     else if (event.key === "Enter" && hit !== undefined) open(hit.key);
-    else if (event.key === "Enter" && isKey) open(tidyKey(typed));
+    else if (event.key === "Enter" && isKey) void pathOfTyped(typed).then(open);
     else return;
     event.preventDefault();
     document.getElementById(`hit-${chosen.value}`)?.scrollIntoView({ block: "nearest" });
@@ -126,7 +145,7 @@ export function SearchBox() {
                 onClick={() => open(hit.key)}
               >
                 <code>
-                  {visibleKey(hit.key)}
+                  {visibleKey(hit.dir ? hit.key : (keyOfPath(hit.key) ?? hit.key))}
                   {hit.dir && "/"}
                 </code>
                 {hit.around !== null && <code class="side">{visibleParts(withEllipses(hit.around))}</code>}

@@ -1,6 +1,6 @@
 // The Export and Import buttons for the selected directory.
 
-import { signal, useSignal } from "@preact/signals";
+import { useSignal } from "@preact/signals";
 import { nameOf } from "../keys/path.ts";
 import { describeError } from "../keys/writes.ts";
 import { Button } from "../parts/button.tsx";
@@ -12,16 +12,9 @@ import { ImportDialog } from "./import-dialog.tsx";
 import { planImport, type Plan } from "./plan.ts";
 import { exportTree, readTree } from "./transfer.ts";
 
-const isBusy = signal(false);
-
 /** The Import button appears only if `isWritable` is set. */
-export function TransferButtons({
-  root,
-  isWritable,
-}: {
-  readonly root: string;
-  readonly isWritable: boolean;
-}) {
+export function TransferButtons(props: { readonly root: string; readonly isWritable: boolean }) {
+  const { root, isWritable } = props;
   const plan = useSignal<Plan | null>(null);
   const save = async (): Promise<void> => {
     const { text, unknownLeases } = await exportTree(root);
@@ -39,11 +32,11 @@ export function TransferButtons({
   };
   return (
     <>
-      <Button icon="down" isDisabled={isBusy.value} onClick={() => void busily(save)}>
+      <Button icon="down" onClick={() => save().catch(report)}>
         Export
       </Button>
       {isWritable && (
-        <Button icon="up" isDisabled={isBusy.value} onClick={() => void busily(load)}>
+        <Button icon="up" onClick={() => load().catch(report)}>
           Import
         </Button>
       )}
@@ -54,13 +47,6 @@ export function TransferButtons({
   );
 }
 
-async function busily(act: () => Promise<void>): Promise<void> {
-  isBusy.value = true;
-  try {
-    await act();
-  } catch (error) {
-    notifyProblem(error instanceof EntryError ? error.message : describeError(error));
-  } finally {
-    isBusy.value = false;
-  }
+function report(error: unknown): void {
+  notifyProblem(error instanceof EntryError ? error.message : describeError(error));
 }

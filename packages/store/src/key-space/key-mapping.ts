@@ -1,5 +1,5 @@
 // Maps the keys of etcd's v3 API, which are arbitrary byte strings, to the visible files of the tree and back. The
-// mapping is one-to-one, and it is part of the data format.
+// mapping is one-to-one, and it is part of the data format. The console bundles this file, so it must import nothing.
 //
 //   /a/b                      /a/b
 //   a/b                       /~relative/a/b

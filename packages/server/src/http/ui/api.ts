@@ -1,19 +1,18 @@
 // The routes of the web console's private API. They are tied to the console build and may change, so the OpenAPI
 // description omits them.
 
-import type { HttpResponse } from "@kv/rafthttp/http";
 import { z } from "zod";
 import type { MemberServer } from "../../api/server-api.ts";
 import type { LocalReads } from "../../streams/read-body.ts";
-import type { RouteCall } from "../routing/route-call.ts";
 import { integer, repeated } from "../routing/params.ts";
-import { isLockKey } from "../../api/recipe-keys.ts";
 import { provide, route, type RouteDeps, type Route } from "../routing/route.ts";
 import { localLeases } from "../call/lease-access.ts";
 import type { ReaderBudget } from "../call/reader-budget.ts";
 import { clusterView } from "./cluster-view.ts";
+import { directoryExpiry } from "./directory-expiry.ts";
 import { groupAt } from "./event-group.ts";
 import { listInstances, listLocks } from "./holders.ts";
+import { countKeys } from "./key-count.ts";
 import { KeyReader } from "./key-reader.ts";
 import { listLeases } from "./lease-list.ts";
 import { listNames } from "./names.ts";
@@ -112,7 +111,17 @@ export function consoleRoutes(deps: ConsoleApiDeps, isReadOnly: boolean): Route[
       id: "consoleCount",
       summary: "Count the keys below a directory",
       access: "caller",
-      handle: (call) => countKeys(call, reader),
+      handle: async (call) => call.json(await countKeys(call, reader, deps.reads.local)),
+    }),
+    route({
+      ...READ,
+      path: "/ui/api/expiry/*",
+      id: "consoleExpiry",
+      summary: "Get the directory TTL that limits a key's lifetime",
+      access: "caller",
+      query: z.strictObject({ since: integer.optional() }),
+      handle: async (call, { query }) =>
+        call.json(await directoryExpiry(call, query.since, deps.reads, deps.now)),
     }),
     route({
       ...READ,
@@ -147,17 +156,4 @@ export function consoleRoutes(deps: ConsoleApiDeps, isReadOnly: boolean): Route[
     }),
     ...provide([leasesRoute], member),
   ];
-}
-
-async function countKeys(call: RouteCall, reader: KeyReader): Promise<HttpResponse> {
-  const count = { keys: 0, directories: 0, hasLocks: false };
-  const index = await reader.visit(call, call.param, {
-    recursive: true,
-    node(node, isRequested) {
-      if (!node.dir) count.keys++;
-      else if (!isRequested) count.directories++;
-      count.hasLocks ||= isLockKey(node);
-    },
-  });
-  return call.json({ index, ...count });
 }

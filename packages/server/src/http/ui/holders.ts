@@ -10,7 +10,7 @@ import { clientKey, valueStart } from "../../streams/node-json.ts";
 import type { RouteCall } from "../routing/route-call.ts";
 import { leaseUserOf } from "../call/lease-access.ts";
 import { PREVIEW_UNITS, type KeyReader } from "./key-reader.ts";
-import { searchPattern } from "./search.ts";
+import { namesOf, searchPattern } from "./search.ts";
 
 /** The number of services whose instances are counted separately. */
 const SERVICES_MAX = 24;
@@ -128,7 +128,10 @@ function withPosition(node: NodeExtern, server: Server): NodeExtern {
 
 function filterOf({ text }: PageQuery): (node: NodeExtern) => boolean {
   const pattern = searchPattern(text);
-  return (node) => text === "" || pattern.test(clientKey(node.key)) || pattern.test(node.value ?? "");
+  return (node) =>
+    text === "" ||
+    namesOf(clientKey(node.key)).some((name) => pattern.test(name)) ||
+    pattern.test(node.value ?? "");
 }
 
 function parentOf({ key }: NodeExtern): string {

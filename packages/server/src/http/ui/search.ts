@@ -1,5 +1,6 @@
 // Recursive text search in key paths and values.
 
+import { keyOfPath } from "@kv/store/internal";
 import { KEYS_NAMESPACE } from "../../entries/v2/request.ts";
 import { concatenate, keyPieces, type WalkedNode } from "../../streams/key-pieces.ts";
 import { clientKey } from "../../streams/node-json.ts";
@@ -43,9 +44,7 @@ export class Search implements NodeVisitor {
     if (this.#hasMore) return;
     const { dir, value } = node;
     const key = clientKey(node.key);
-    // A match must reach the last component, or the contents of one matching directory would fill the results.
-    const start = isRequested ? 0 : Math.max(0, key.lastIndexOf("/") + 1 - this.#textUnits);
-    const isInPath = key !== "/" && this.#pattern.test(key.slice(start));
+    const isInPath = key !== "/" && namesOf(key).some((name) => this.#isIn(name, isRequested));
     const found = isInPath || value === null ? null : this.#pattern.exec(value);
     if (!isInPath && found === null) return;
     if (this.hits.length === HIT_LIMIT || this.#keyUnits > KEYS_LIMIT_UNITS) this.#hasMore = true;
@@ -58,6 +57,18 @@ export class Search implements NodeVisitor {
       });
     this.#keyUnits += key.length;
   }
+
+  /** A match must reach the last component, or the contents of one matching directory would fill the results. */
+  #isIn(name: string, isRequested: boolean): boolean {
+    const start = isRequested ? 0 : Math.max(0, name.lastIndexOf("/") + 1 - this.#textUnits);
+    return this.#pattern.test(name.slice(start));
+  }
+}
+
+/** Returns the names under which a user may know a key: its path, and its v3 key if that differs. */
+export function namesOf(path: string): readonly string[] {
+  const v3Key = keyOfPath(path);
+  return v3Key === null || v3Key === path ? [path] : [path, v3Key];
 }
 
 /** Returns a pattern that finds `text`. It is case-sensitive only if the text contains upper case. */

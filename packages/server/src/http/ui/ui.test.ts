@@ -120,8 +120,14 @@ test("lists, counts and searches a large directory", async () => {
     keys: 5_000,
     directories: 50,
     hasLocks: false,
+    groups: [{ keys: 5_000, expires: false, isOwned: false, isQueueItem: false }],
   });
-  expect(await json("/ui/api/count/e")).toEqual({ index: 5_001, keys: 1, directories: 1, hasLocks: false });
+  expect(await json("/ui/api/count/e")).toMatchObject({
+    index: 5_001,
+    keys: 1,
+    directories: 1,
+    hasLocks: false,
+  });
   expect(await json("/ui/api/names/d/7")).toMatchObject({ names: expect.objectContaining({ length: 100 }) });
   for (let i = 0; i < 201; i++) await put(`/v2/keys/g/${i}`, "value=1");
   expect(await json("/ui/api/names/g")).toMatchObject({ beginnings: null });
@@ -133,6 +139,53 @@ test("lists, counts and searches a large directory", async () => {
     hits: expect.objectContaining({ length: 100 }),
     hasMore: true,
   });
+});
+
+test("counts the keys of a directory with a TTL as expiring", async () => {
+  await put("/v2/keys/d/a", "dir=true&ttl=60");
+  for (const key of ["a/b/c", "a/d", "ab"]) await put(`/v2/keys/d/${key}`, "value=1");
+
+  expect(await json("/ui/api/count/d")).toMatchObject({
+    groups: [
+      { keys: 2, expires: true },
+      { keys: 1, expires: false },
+    ],
+  });
+  expect(await json("/ui/api/count/d/a/b")).toMatchObject({ groups: [{ keys: 1, expires: true }] });
+});
+
+test("finds the directory that expires first", async () => {
+  for (const [key, ttl] of Object.entries({ a: 90, "a/b": 60, "a/b/c": 70 }))
+    await put(`/v2/keys/${key}`, `dir=true&ttl=${ttl}`);
+  await put("/v2/keys/a/b/c/key", "value=1&ttl=5");
+
+  expect(await json("/ui/api/expiry/a/b/c/key")).toMatchObject({
+    directory: { key: "/a/b", leftMs: 60_000 },
+  });
+  expect(await json("/ui/api/expiry/a/")).toMatchObject({ directory: { key: "/a", leftMs: 90_000 } });
+  for (const key of ["/", "/ab"])
+    expect(await json(`/ui/api/expiry${key}`)).toMatchObject({ directory: null });
+});
+
+test.each(["/a/b", "/a"])("reports that deleting %s has removed a directory with a TTL", async (deleted) => {
+  await put("/v2/keys/a/b", "dir=true&ttl=60");
+  for (let i = 0; i < 20; i++) await put("/v2/keys/a/bc/key", "value=1");
+  await handler(fakeRequest("DELETE", `/v2/keys${deleted}?recursive=true`));
+  await put("/v2/keys/other", "value=1");
+
+  expect(await json("/ui/api/expiry/a/b/key?since=1")).toEqual({ directory: null, wasRemoved: true });
+  for (const query of ["/a/b/key?since=22", "/a/b/key", "/a/bc/key?since=1"])
+    expect(await json(`/ui/api/expiry${query}`)).toMatchObject({ wasRemoved: false });
+});
+
+test.each([
+  ["/v3/_x", "/v3/~_x"],
+  ["app/_cfg/token", "/~relative/app/~_cfg/token"],
+  ["/a//b", "/a/~/b"],
+])("finds the v3 key %s", async (text, key) => {
+  await put(`/v2/keys${key}`, "value=1");
+
+  expect(await json(`/ui/api/find/?text=${text}`)).toMatchObject({ hits: [{ key }] });
 });
 
 test("searches names and values with smart case", async () => {
@@ -281,7 +334,7 @@ test("enforces the same permissions as /v2", async () => {
   expect(await json("/ui/api/me", as("root"))).toMatchObject({ kind: "user", isRoot: true, write: ["/*"] });
   expect(await json("/ui/api/me", as("bob", "wrong"))).toMatchObject({ kind: "refused", read: [] });
   expect(await json("/ui/api/me")).toMatchObject({ kind: "guest", isRoot: false, read: ["/*"] });
-  for (const what of ["names", "count", "find"]) {
+  for (const what of ["names", "count", "find", "expiry"]) {
     const query = what === "find" ? "?text=a" : "";
     expect((await get(`/ui/api/${what}/secret/a${query}`, as("bob"))).status).toBe(401);
     expect((await get(`/ui/api/${what}/config/a${query}`, as("bob"))).status).toBe(200);
