@@ -111,3 +111,20 @@ test("shows a directory again after it is deleted and recreated", async () => {
   deliver([removal(4), set("/a/x", 5)]);
   expect(shown.value.kind).toBe("directory");
 });
+
+test.each([
+  [1, true],
+  [600, false],
+])("a read that no longer finds a key with a TTL of %i reports hasExpired: %s", async (ttl, hasExpired) => {
+  let node: object | null = { ...set("/brief", 1).node, ttl, expiration: "2030-01-01T00:00:00Z" };
+  vi.stubGlobal("location", { href: "http://127.0.0.1:1/ui/" });
+  vi.stubGlobal("fetch", async () => Response.json({ ok: true, index: 1, reads: [node], writes: [] }));
+  me.value = { ...baseUser, read: ["/*"] };
+  show("/brief");
+  await expect.poll(() => shown.value.kind).toBe("value");
+
+  node = null;
+  await refresh();
+
+  expect(shown.value).toMatchObject({ kind: "missing", hasExpired });
+});

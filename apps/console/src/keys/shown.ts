@@ -9,7 +9,7 @@ import { readableForm } from "../session/me.ts";
 import { isKnownDirectory, namesInPatterns } from "./directories.ts";
 import { isRemoval } from "./names.ts";
 import { isAtOrBelow } from "./path.ts";
-import { isSameContent, readNodes, valueOf, type StoredValue } from "./value.ts";
+import { isSameContent, readNodes, ttlOf, valueOf, type StoredValue } from "./value.ts";
 
 /** The state of the selected key. */
 export type Shown =
@@ -76,7 +76,9 @@ async function read(key: string, gone: AbortSignal, previous: Shown | null): Pro
   if (key === "" || (form === null && namesInPatterns(key).length > 0))
     return { index: Number.POSITIVE_INFINITY, shown: { kind: "directory", key } };
   const { index, nodes } = await readNodes([form ?? key], gone);
-  return { index, shown: next(previous ?? { kind: "loading", key }, nodes[0], false) };
+  // A read can precede the event of an expiry. The server rounds a TTL up to a second.
+  const isDue = previous?.kind === "value" && ttlOf(previous.value) === 1;
+  return { index, shown: next(previous ?? { kind: "loading", key }, nodes[0], isDue) };
 }
 
 function apply(found: Found, events: readonly KeyEvent[]): Found {
