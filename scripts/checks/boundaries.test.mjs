@@ -71,7 +71,7 @@ const TABLE = {
     node: ANY,
   },
   // The console runs in a browser. Its npm packages are bundled, so they are all devDependencies.
-  "kv-console": { kv: [], npm: ["@preact/signals", "diff", "preact"], node: [] },
+  "kv-console": { kv: ["@kv/client"], npm: ["@preact/signals", "diff", "preact"], node: [] },
   // Both programs bundle it. In a library, it would make every user install the X.509 packages.
   "kv-pki": { kv: [], npm: ["@peculiar/x509", "reflect-metadata"], node: ["crypto", "net"] },
   kvctl: {

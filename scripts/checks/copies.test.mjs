@@ -21,8 +21,8 @@ test("each package has a copy of the repository's licence", () => {
   ).toStrictEqual([]);
 });
 
-// The client and the console cannot import the store. Other code uses the functions of key-mapping.ts.
-test("the ~value rule is spelled only in the store, the client and the console, and they agree", () => {
+// The client cannot import the store. Other code uses the functions of key-mapping.ts.
+test("the ~value rule is spelled only in the store and the client, and they agree", () => {
   const suffixTest = `endsWith(${JSON.stringify(valuePathIn(""))})`;
   const spellings = globSync("{apps,packages}/*/src/**/*.{ts,tsx}", { cwd: ROOT })
     .filter((file) => !file.includes(".test."))
@@ -34,7 +34,6 @@ test("the ~value rule is spelled only in the store, the client and the console, 
     });
 
   expect(spellings.toSorted()).toStrictEqual([
-    `apps/console/src/changes/moves.ts: ${suffixTest}`,
     `packages/client/src/recipes/lock-line.ts: ${suffixTest}`,
     "packages/store/src/key-space/key-mapping.ts: ${VALUE_NAME}",
     "packages/store/src/key-space/key-mapping.ts: ~value",
