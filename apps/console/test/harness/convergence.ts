@@ -146,11 +146,13 @@ class Scenario implements AsyncDisposable {
       .toEqual({ ...expected, badges: ["live"] });
   }
 
-  /** Ends with a TTL refresh, which has no event. */
+  /** Ends with changes that leave all rows in place: new values, and a TTL refresh, which has no event. */
   async none(): Promise<void> {
     await this.#write();
     await this.#root.keys.set("/d/sub/a", NEEDLE);
+    await this.#root.keys.set("/d/a", "old");
     await this.check("writes");
+    for (const key of ["/d/a", largeKey(0)]) await this.#root.keys.set(key, "new");
     await this.#root.keys.refresh("/d/sub/a", 3_600);
   }
 
