@@ -2,7 +2,7 @@
 
 import { cp, readFile, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import type { Locator, Page } from "playwright-core";
+import type { Locator, Page, Request } from "playwright-core";
 import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
 import { startSingle, type Member } from "../../../../testing/harness/member.ts";
 import { Browser, findBrowser } from "../harness/browser.ts";
@@ -452,8 +452,14 @@ describe.skipIf(path === null)("keys in the console", () => {
     await inDialog("Cancel").click();
     await page.getByRole("dialog").waitFor({ state: "detached" });
     const answered = page.waitForResponse("**/ui/api/count/**");
+    // Chromium may report a body that was read as a stream to its end as aborted.
+    const ended = new Promise((resolve) => {
+      const onEnd = (request: Request): void => void (request.url().includes("/count/") && resolve(null));
+      page.on("requestfinished", onEnd).on("requestfailed", onEnd);
+    });
     late.resolve();
-    await (await answered).finished();
+    expect((await answered).status()).toBe(200);
+    await ended;
     // This request is ordered after anything the page did with that response.
     await page.evaluate(async () => (await fetch("api/me")).text());
 
@@ -493,7 +499,7 @@ describe.skipIf(path === null)("keys in the console", () => {
     expect((await keys.node("/to/sub/changed")).value).toBe("new");
   });
 
-  test("an import reports hidden keys and skips those that exist", async () => {
+  test("an import compares hidden keys like any others", async () => {
     await keys.put("/hiding/_lock", "theirs");
     await keys.put("/hiding/_value", "not a directory");
     const file = join(server.dir, "hidden.jsonl");
@@ -503,13 +509,13 @@ describe.skipIf(path === null)("keys in the console", () => {
     const chooser = page.waitForEvent("filechooser");
     await button("Import").click();
     await (await chooser).setFiles(file);
-    await page.getByText("1 new entry, 0 changed values, 0 entries unchanged.").waitFor();
-    await page.getByText("3 hidden entries (names starting with _).").waitFor();
+    await page.getByText("2 new entries, 1 changed value, 0 entries unchanged.").waitFor();
+    await page.getByText("Skipped because a directory conflicts with a value: /hiding/_value").waitFor();
     await inDialog("Import").click();
 
-    const left = "Skipped 2 keys (conflict with existing keys): /hiding/_lock, /hiding/_value/below.";
-    await page.getByText(`Imported 2 entries. ${left}`).waitFor();
-    expect((await keys.node("/hiding/_lock")).value).toBe("theirs");
+    await page.getByText("Imported 3 entries.").waitFor();
+    expect((await keys.node("/hiding/_lock")).value).toBe("mine");
+    expect((await keys.node("/hiding/_value")).value).toBe("not a directory");
     expect((await keys.node("/hiding/_new")).value).toBe("mine");
   });
 });
