@@ -12,6 +12,8 @@ export function isRemoval({ action }: KeyEvent): boolean {
 /** File and directory names, sorted by code unit. */
 export class Names {
   readonly #sorted: string[];
+  /** Names that are not in `#sorted` yet. Inserting each by itself would move the whole array each time. */
+  readonly #added = new Set<string>();
   readonly #directories = new Set<string>();
 
   /** Takes the server's listing, in which directory names end with a slash. */
@@ -26,10 +28,11 @@ export class Names {
   }
 
   get count(): number {
-    return this.#sorted.length;
+    return this.#sorted.length + this.#added.size;
   }
 
   at(position: number): string | undefined {
+    this.#merge();
     return this.#sorted[position];
   }
 
@@ -38,26 +41,19 @@ export class Names {
   }
 
   has(name: string): boolean {
-    return this.#sorted[this.positionOf(name)] === name;
+    return this.#added.has(name) || this.#sorted[this.#search(name)] === name;
   }
 
   /** Returns a name's position, or its insertion point. */
   positionOf(name: string): number {
-    let start = 0;
-    let end = this.#sorted.length;
-    while (start < end) {
-      const middle = (start + end) >>> 1;
-      if ((this.#sorted[middle] ?? "") < name) start = middle + 1;
-      else end = middle;
-    }
-    return start;
+    this.#merge();
+    return this.#search(name);
   }
 
   /** @returns whether the entry is new or changed its type. */
   put(name: string, isDirectory: boolean): boolean {
-    const position = this.positionOf(name);
-    const isNew = this.#sorted[position] !== name;
-    if (isNew) this.#sorted.splice(position, 0, name);
+    const isNew = !this.has(name);
+    if (isNew) this.#added.add(name);
     const wasDirectory = this.#directories.has(name);
     if (isDirectory) this.#directories.add(name);
     else this.#directories.delete(name);
@@ -66,10 +62,33 @@ export class Names {
 
   /** @returns whether the name existed. */
   remove(name: string): boolean {
-    const position = this.positionOf(name);
-    if (this.#sorted[position] !== name) return false;
-    this.#sorted.splice(position, 1);
+    if (!this.has(name)) return false;
+    if (!this.#added.delete(name)) this.#sorted.splice(this.#search(name), 1);
     this.#directories.delete(name);
     return true;
+  }
+
+  #search(name: string, end: number = this.#sorted.length): number {
+    let start = 0;
+    while (start < end) {
+      const middle = (start + end) >>> 1;
+      if ((this.#sorted[middle] ?? "") < name) start = middle + 1;
+      else end = middle;
+    }
+    return start;
+  }
+
+  /** Inserts the added names from the last to the first, so that no name moves twice. */
+  #merge(): void {
+    if (this.#added.size === 0) return;
+    const [sorted, added] = [this.#sorted, [...this.#added].toSorted()];
+    this.#added.clear();
+    let end = sorted.length;
+    for (const name of added) sorted.push(name);
+    for (let name = added.pop(); name !== undefined; name = added.pop()) {
+      const position = this.#search(name, end);
+      for (; end > position; end--) sorted[end + added.length] = sorted[end - 1] ?? "";
+      sorted[position + added.length] = name;
+    }
   }
 }

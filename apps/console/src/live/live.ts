@@ -22,6 +22,7 @@ export const liveness = computed(() =>
 
 let directories: readonly string[] = [];
 let waiting: KeyEvent[] = [];
+let flushedAtMs = 0;
 let silence: ReturnType<typeof setTimeout> | undefined;
 let send: ((message: ToStream) => void) | null = null;
 
@@ -60,11 +61,16 @@ function receive(message: FromStream): void {
       restartViews(message.index);
       break;
     case "events":
-      if (waiting.length === 0) setTimeout(() => deliver(waiting.splice(0)), BATCH_MS);
+      if (waiting.length === 0) setTimeout(flush, Math.max(0, flushedAtMs + BATCH_MS - performance.now()));
       for (const event of message.events) waiting.push(event);
       become("live");
       break;
   }
+}
+
+function flush(): void {
+  deliver(waiting.splice(0));
+  flushedAtMs = performance.now();
 }
 
 function become(state: StreamState): void {
