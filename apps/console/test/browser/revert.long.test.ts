@@ -204,9 +204,8 @@ describe.skipIf(path === null)("console revert", () => {
     await setAll({ "/team/a/x": "1", "/team/b/x": "1" });
     await setAll({ "/team/a/x": "2", "/team/b/x": "2" });
     const limited = await browser.context.newPage();
-    await limited.route("**/ui/api/me", async (route) =>
-      route.fulfill({ json: { ...(await (await route.fetch()).json()), write: ["/team/a/*"] } }),
-    );
+    const json = { ...(await (await fetch(`${server.clientUrl}/ui/api/me`)).json()), write: ["/team/a/*"] };
+    await limited.route("**/ui/api/me", (route) => route.fulfill({ json }));
     await limited.goto(`${server.clientUrl}/ui/#/changes/team/a`);
     await limited.getByRole("button", { name: "Details" }).click();
     await limited.getByText(/^kvctl undo --change \d+$/).waitFor();
@@ -322,9 +321,8 @@ describe.skipIf(path === null)("console revert", () => {
     ["a user without write permission", { write: ["/other/*"] }],
   ])("shows %s only the diff", async (name, identity) => {
     await keys.put("/viewed", name);
-    await page.route("**/ui/api/me", async (route) =>
-      route.fulfill({ json: { ...(await (await route.fetch()).json()), ...identity } }),
-    );
+    const json = { ...(await (await fetch(`${server.clientUrl}/ui/api/me`)).json()), ...identity };
+    await page.route("**/ui/api/me", (route) => route.fulfill({ json }));
     await page.reload();
     await page
       .getByRole("listitem")

@@ -2,7 +2,7 @@
 // one tab open on each kind of view while another client writes, changes permissions and causes faults.
 
 import { Client, type KeyEvent } from "@kv/client";
-import type { Page } from "playwright-core";
+import type { Page, Route } from "playwright-core";
 import { expect } from "vitest";
 import { kvctl } from "../../../../testing/harness/kvctl.ts";
 import { initialCluster, newMember, type Member } from "../../../../testing/harness/member.ts";
@@ -195,16 +195,21 @@ class Scenario implements AsyncDisposable {
     expect(shown).toEqual({ ...expected, pagedTable: expect.anything() });
   }
 
+  /** Blocks each tab in a synchronous request, whose response waits for the writes. */
   async frozenTabs(): Promise<void> {
-    const debuggers = await this.#eachTab((page) => page.context().newCDPSession(page));
-    for (const session of debuggers) {
-      await session.send("Debugger.enable");
-      const paused = new Promise((resolve) => session.once("Debugger.paused", resolve));
-      await session.send("Debugger.pause");
-      await paused;
-    }
+    const frozen = await this.#eachTab(async (page) => {
+      const held = Promise.withResolvers<Route>();
+      await page.route("**/freeze", held.resolve, { times: 1 });
+      const thawed = page.evaluate(() => {
+        const request = new XMLHttpRequest();
+        request.open("GET", "freeze", false);
+        request.send();
+      });
+      return { route: await held.promise, thawed };
+    });
     await this.#write();
-    for (const session of debuggers) await session.detach();
+    for (const { route } of frozen) await route.fulfill({ body: "" });
+    for (const { thawed } of frozen) await thawed;
   }
 
   async restart(): Promise<void> {
