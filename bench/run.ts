@@ -16,6 +16,7 @@ const PAGE_OPTIONS = `--members 1 --peers etcd,consul
 
 /** The arguments for Node.js, by benchmark. */
 const BENCHMARKS = new Map([
+  ["clients", [file("experiments/clients")]],
   ["cold", [file("experiments/cold/cold-writes")]],
   ["compare", [file("report/compare")]],
   ["dns", [file("experiments/dns")]],

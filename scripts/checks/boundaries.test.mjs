@@ -143,6 +143,7 @@ test.each(["packages/raft", "packages/store"])("%s imports only pure shared modu
     "contender-keys",
     "error-message",
     "flat-string",
+    "idle-timeout",
     "outcome-window",
   ].map((name) => `${SHARED}/${name}`);
   const impure = sourceImports(join(ROOT, folder)).filter(

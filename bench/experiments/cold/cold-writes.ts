@@ -57,7 +57,8 @@ const { values: options, positionals } = parseArgs({
 });
 const programs = [`kvd=${serverCommand().join(" ")}`, `etcd=${options.etcd3}`, ...positionals].map((text) => {
   const [, name, command] = /^([^=]+)=(.+)$/.exec(text) ?? [];
-  if (name === undefined || command === undefined) throw new Error(`${JSON.stringify(text)} is not NAME=COMMAND`);
+  if (name === undefined || command === undefined)
+    throw new Error(`${JSON.stringify(text)} is not NAME=COMMAND`);
   return { name, command };
 });
 const writerProgram = await buildGoProgram(join(import.meta.dirname, "writer.go"));
@@ -80,7 +81,8 @@ for (const name of options.only.split(",")) {
 }
 
 function measuresOf({ writes, rate }: Phase): Map<string, (slices: readonly Slice[]) => number> {
-  const sum = (slices: readonly Slice[], field: keyof Slice) => slices.reduce((total, one) => total + one[field], 0);
+  const sum = (slices: readonly Slice[], field: keyof Slice) =>
+    slices.reduce((total, one) => total + one[field], 0);
   return new Map([
     rate === 0
       ? ["req/s", (slices) => writes / sum(slices, "seconds")]

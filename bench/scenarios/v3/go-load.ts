@@ -5,14 +5,17 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
+import { setTimeout as delay } from "node:timers/promises";
 import { makeCa, makeCertificate } from "../../../testing/harness/certificates.ts";
 import { buildGoProgram } from "../../../testing/harness/go-programs.ts";
-import { preciseCpuSeconds } from "../../harness/cpu-time.ts";
+import { preciseCpuSeconds, residentBytes } from "../../harness/cpu-time.ts";
 import type { Server } from "../../harness/server.ts";
 import type { Sampler, Scenario } from "./v3-scenarios.ts";
 
 /** The user may read and write only the keys of the load. */
 const USER = "bench";
+
+const AFTER_LOAD = { loadSeconds: 20, pauseSeconds: 30 };
 
 /** The flags of go-load.go. */
 export interface GoLoad {
@@ -30,6 +33,27 @@ export function goScenario(name: string, title: string, load: GoLoad): Scenario 
     title,
     units: ["req/s", "CPU µs"],
     prepare: async (stack, server) => startLoad(stack, server, { ...load, endpoints: await server.url() }),
+  };
+}
+
+/** The largest of three members after a sustained load on the leader, and after a pause. */
+export function afterLoadScenario(name: string, title: string, load: GoLoad): Scenario {
+  return {
+    name,
+    title,
+    units: ["req/s", "resident MB", `resident MB ${AFTER_LOAD.pauseSeconds} s later`],
+    isSingle: true,
+    serverOptions: async () => ({ members: 3, hasDefaultSnapshots: true }),
+    async prepare(stack, server) {
+      const run = await startLoad(stack, server, { ...load, endpoints: await server.url() });
+      const largestMb = (): number => Math.max(...server.pids.map((pid) => residentBytes([pid]))) / 1e6;
+      return async () => {
+        const [rate = 0] = await run(AFTER_LOAD.loadSeconds);
+        const loadedMb = largestMb();
+        await delay(AFTER_LOAD.pauseSeconds * 1_000);
+        return [rate, loadedMb, largestMb()];
+      };
+    },
   };
 }
 

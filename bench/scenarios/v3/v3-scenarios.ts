@@ -3,7 +3,7 @@
 import { randomBytes } from "node:crypto";
 import { setTimeout as delay } from "node:timers/promises";
 import { preciseCpuSeconds, residentBytes } from "../../harness/cpu-time.ts";
-import { goScenario, securedScenario } from "./go-load.ts";
+import { afterLoadScenario, goScenario, securedScenario } from "./go-load.ts";
 import {
   compactCall,
   GrpcClient,
@@ -77,6 +77,7 @@ function goScenarios(keys: number, largeKeys: number): Scenario[] {
       ...goScenario("few", "Put, one call at a time, 3 members", { ...small, operation: "put", calls: 1 }),
       serverOptions: async () => ({ members: 3 }),
     },
+    afterLoadScenario("after-load", "Put on 3 members for 20 s", { ...small, operation: "put" }),
     goScenario("stm", "STM on two keys, 32 at a time", { ...small, operation: "stm", calls: 32 }),
     goScenario("large-put", "Put of 8 KB, 16 at a time", {
       ...small,

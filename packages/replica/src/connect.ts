@@ -16,7 +16,6 @@ import { forwardedProposals, WarningLimiter } from "@kv/rafthttp/internal";
 import { WalError, type OpenedStorage } from "@kv/wal";
 import { DeferredCommits } from "@kv/wal/internal";
 import { BootstrapGuard } from "./bootstrap-guard.ts";
-import { CommitNotices } from "./commit-notices.ts";
 import type { Identity } from "./identity.ts";
 import { divergenceGuard } from "./log-divergence.ts";
 import type { Settings } from "./options.ts";
@@ -110,10 +109,7 @@ export async function connect<Command, Result>(
       stable: withDeferredCommits(storage.stable),
       snapshotFiles: storage.stable.snapshotFiles,
       // The peers are unknown until the snapshot is restored.
-      transport: new CommitNotices(
-        { send: (messages) => transport.send(isRestored ? messages : []) },
-        systemClock,
-      ),
+      transport: { send: (messages) => transport.send(isRestored ? messages : []) },
       reportsSnapshots: true,
       clock: systemClock,
       random: (n) => randomInt(n),

@@ -406,6 +406,11 @@ export class Store {
     this.rules.tree.remove(node);
   }
 
+  /** @internal Whether a watcher or a listener of the change log waits for changes. */
+  get isWatched(): boolean {
+    return this.#journal.watcherCount > 0 || this.changes.listeners.size > 0;
+  }
+
   /** Returns the counters and the current number of watchers. */
   stats(): StoreStats {
     // As in etcd, the watcher count in snapshots is updated only here.

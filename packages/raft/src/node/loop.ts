@@ -24,6 +24,7 @@ import type { SnapshotSender } from "./snapshot-sends.ts";
 import type { WriteSerializer } from "./write-serializer.ts";
 import { DiskStallDetector } from "./disk-stall.ts";
 import type { Reporter } from "./events.ts";
+import { CommitNotices } from "./commit-notices.ts";
 import { coalesce } from "./coalesce.ts";
 import type { ProposalQueue } from "./proposal-queue.ts";
 import { Queue } from "./queue.ts";
@@ -58,6 +59,7 @@ export interface LoopOptions {
   readonly maxQueuedMessages: number;
   readonly maxUnsavedBytes: number;
   readonly unsavedRules: UnsavedRules | undefined;
+  readonly hasReaders: () => boolean;
   /** Called once if the node fails. */
   readonly onFailed: (error: RaftError) => void;
 }
@@ -87,6 +89,7 @@ export class Loop {
   /** The latest term with a known leader. */
   #ledTerm = 0;
   readonly #diskStall: DiskStallDetector;
+  readonly #notices: CommitNotices;
   readonly #ticker: Ticker;
   #state: LoopState = "running";
   #failure: RaftError | null = null;
@@ -108,6 +111,7 @@ export class Loop {
     const { raft, clock, tickMs, maxDueTicks, maxUnsavedBytes: maxBytes, unsavedRules: rules } = options;
     this.unsaved = new UnsavedEntries({ raft, appends: this.#appends, maxBytes, rules });
     this.#diskStall = new DiskStallDetector(raft, this.unsaved, options.electionTicks);
+    this.#notices = new CommitNotices({ clock, hasReaders: options.hasReaders, send: this.#transmit });
     // The timer only schedules an iteration, so that received messages are stepped before ticks.
     this.#ticker = new Ticker({ clock, tickMs, maxDueCount: maxDueTicks, onDue: () => this.schedule() });
     this.schedule();
@@ -178,6 +182,7 @@ export class Loop {
   /** Stops accepting input. Resolves when the state machine is idle, and everything that it has applied is saved. */
   async stop(): Promise<void> {
     if (this.#state === "running") this.#state = "stopping";
+    this.#notices.reset();
     this.#stopWaiting();
     await this.#saveInFlight;
     if (this.#state === "stopping" && !this.#appends.isEmpty && this.unsaved.isAheadOfDisk) {
@@ -195,6 +200,7 @@ export class Loop {
     if (this.#state === "failed") return error;
     this.#state = "failed";
     this.#failure = error;
+    this.#notices.discard();
     this.#stopWaiting();
     this.#messages.clear();
     this.#options.onFailed(error);
@@ -255,6 +261,7 @@ export class Loop {
       return;
     }
     reporter.metrics.receivedMessages++;
+    if (raft.role === Role.Leader) this.#notices.received(message);
     const outcome = raft.step(message);
     if (spool !== undefined && raft.unstableSnapshot === message.snapshot) spool.claim();
     else spool?.discard();
@@ -453,8 +460,7 @@ export class Loop {
   }
 
   #send(messages: readonly Message[]): void {
-    const { raft, sender, reporter } = this.#options;
-    this.#isQuiet = false;
+    const { raft } = this.#options;
     if (raft.role === Role.Follower) {
       for (const message of messages) {
         // Tag forwarded proposals with the term. etcd members also ignore messages from older terms.
@@ -462,9 +468,15 @@ export class Loop {
         else if (message.type === MessageType.HeartbeatResp) this.#addDiskState(message);
       }
     }
-    reporter.metrics.sentMessages += messages.length;
-    sender.send(messages);
+    const due = this.#notices.filter(messages);
+    if (due.length > 0) this.#transmit(due);
   }
+
+  readonly #transmit = (messages: readonly Message[]): void => {
+    this.#isQuiet = false;
+    this.#options.reporter.metrics.sentMessages += messages.length;
+    this.#options.sender.send(messages);
+  };
 
   /** Adds to a heartbeat response what the leader cannot learn from acknowledgements. etcd ignores both fields. */
   #addDiskState(response: Message): void {
@@ -477,6 +489,7 @@ export class Loop {
     if (softState === null) return;
     const { raft, sender, reporter } = this.#options;
     if (softState.role !== Role.Leader) sender.reset();
+    this.#notices.reset();
     if (softState.lead !== NONE && raft.term !== this.#ledTerm) {
       this.#ledTerm = raft.term;
       reporter.metrics.leaders++;

@@ -62,6 +62,13 @@ export interface NodeOptions {
   /** @internal */
   readonly unsavedRules?: UnsavedRules;
   /**
+   * Returns whether a client watches the local state, or has read it without `read` since the last call. If none does, a
+   * follower may learn of a commit a few milliseconds later. Default: always true.
+   *
+   * @internal
+   */
+  readonly hasReaders?: () => boolean;
+  /**
    * Called once if the node fails. Exit the process, because the state on disk is unknown. Without this
    * callback or an `error` listener, the node prints the error to the console.
    */

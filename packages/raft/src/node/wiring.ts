@@ -145,6 +145,7 @@ export function connectParts(
     maxQueuedMessages: options.maxQueuedMessages ?? DEFAULT_QUEUED_MESSAGES,
     maxUnsavedBytes: options.maxUnsavedBytes ?? 0,
     unsavedRules: options.unsavedRules,
+    hasReaders: options.hasReaders ?? (() => true),
     onFailed,
   };
   const loop: Loop = new Loop(loopOptions);

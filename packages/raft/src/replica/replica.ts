@@ -263,6 +263,7 @@ export class ReplicaNode<Command, Result> implements ReplicaDriver<Command, Resu
       clock,
       machine: this.#state,
       tickMs: this.#heartbeatMs,
+      hasReaders: () => false,
       snapshots,
       onFatal: (error) => {
         this.#failure = explainConflict(error, self.id, this.#state.membership);

@@ -156,6 +156,7 @@ export class SimMember implements Receiver {
       machine,
       clock,
       tickMs: TICK_MS,
+      hasReaders: () => false,
       onFatal: (error) => this.#onFatal(error),
       ...(this.#bootstrap !== null && image.isEmpty ? { bootstrap: this.#bootstrap } : {}),
     };

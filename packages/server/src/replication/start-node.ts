@@ -28,6 +28,7 @@ export function startNode(
 ): RaftNode {
   const { config, started, clock, events } = context;
   const electionTick = Math.floor(config.electionMs / config.heartbeatMs);
+  let readCount = 0;
   return new RaftNode({
     raft: {
       id: started.id,
@@ -58,6 +59,11 @@ export function startNode(
       isAllowed: () => cluster.featureLevel > 0 && isStarted(), // level 0 keeps etcd's order
       needsSave,
       isThrottled: () => context.later.snapshots().isDelaying,
+    },
+    hasReaders: () => {
+      const before = readCount;
+      readCount = context.readCount();
+      return readCount !== before || started.store.isWatched || cluster.featureLevel === 0;
     },
     clock,
     tickMs: config.heartbeatMs,
