@@ -33,7 +33,7 @@ import {
 } from "./process/signals.ts";
 import { ServiceManager } from "./process/sd-notify.ts";
 import { watchStartupMemory } from "./process/startup-memory.ts";
-import { tuneV8 } from "./process/v8-tuning.ts";
+import { compileSooner, tuneV8 } from "./process/v8-tuning.ts";
 import { start } from "./start.ts";
 import { ownVersion } from "./version.ts";
 
@@ -182,6 +182,7 @@ async function run(
   const stopWatching = watchStartupMemory(processLimits().residentBytes, (error) => fail(error, log));
   const onReady = (): void => {
     stopWatching();
+    compileSooner();
     manager.ready();
   };
   // A script that waits for readiness may have to start the other members next.

@@ -30,3 +30,13 @@ export function tuneV8(): void {
   // process.nextTick building each tick object through V8's runtime, and sockets call it for every read and write.
   process.nextTick(() => retainedTicks.push(executionAsyncResource()));
 }
+
+/**
+ * Makes V8 optimize a function after about a twentieth of the usual calls, because a cluster may take days to serve
+ * thousands of writes. Call it after startup, whose code never runs again.
+ */
+export function compileSooner(): void {
+  setFlagsFromString("--invocation-count-for-maglev=25");
+  setFlagsFromString("--invocation-count-for-turbofan=150");
+  setFlagsFromString("--minimum-invocations-after-ic-update=25");
+}
