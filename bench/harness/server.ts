@@ -37,7 +37,7 @@ export interface ServerOptions {
   readonly cpus: string | null;
   /** The command line of each peer. */
   readonly commands: Readonly<Record<Peer, string>>;
-  /** kvd's feature level. Default: 0. */
+  /** kvd's lowest feature level. Default: 0. */
   readonly featureLevel?: 3 | undefined;
   /** Adds a TLS client listener. Default: false. */
   readonly hasTls?: boolean;
