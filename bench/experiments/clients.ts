@@ -17,7 +17,7 @@ import { positiveNumber } from "../scenarios/options.ts";
 
 const KEYS = 1_000;
 const VALUE = "v".repeat(64);
-const WARM_UP_MS = 3_000;
+const WARM_UP_MS = 8_000;
 const SAMPLE_MS = 250;
 
 type Call = (key: string) => PromiseLike<unknown>;
