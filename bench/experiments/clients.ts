@@ -40,7 +40,7 @@ const peer = stack.adopt(new Etcd3({ hosts: await etcd.url() }), (opened) => ope
 
 /** The sets come first, because the other calls need the keys. */
 const CALLS: Readonly<Record<string, readonly [own: Call, peer: Call]>> = {
-  set: [(key) => client.keys.set(key, VALUE), (key) => peer.put(key).value(VALUE)],
+  set: [(key) => client.keys.set(key, VALUE), (key) => peer.put(key).value(VALUE).exec()],
   "linearizable read": [(key) => client.keys.find(key), (key) => peer.get(key).string()],
   transaction: [
     (key) => client.txn().check({ key, value: VALUE }).set(key, VALUE).commit(),

@@ -86,7 +86,7 @@ async function startEtcdCompatible(
   );
   for (const { url } of featureLevel === undefined ? [] : members) {
     const levelOf = async () => (await getJson<{ level: number }>(`${url}/kv/features`)).level;
-    await until("the feature level", async () => ((await levelOf()) >= featureLevel ? true : null));
+    await until("the feature level", async () => ((await levelOf()) >= (featureLevel ?? 0) ? true : null));
   }
   return { members, isLeader: program === "etcd3" ? isV3Leader : isV2Leader };
 }

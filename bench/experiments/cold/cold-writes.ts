@@ -81,14 +81,16 @@ for (const name of options.only.split(",")) {
 }
 
 function measuresOf({ writes, rate }: Phase): Map<string, (slices: readonly Slice[]) => number> {
-  const sum = (slices: readonly Slice[], field: keyof Slice) =>
-    slices.reduce((total, one) => total + one[field], 0);
   return new Map([
     rate === 0
       ? ["req/s", (slices) => writes / sum(slices, "seconds")]
       : ["p50 ms", (slices) => 1e3 * median(slices.map(({ medianSeconds }) => medianSeconds))],
     ["CPU µs", (slices) => (1e6 * sum(slices, "cpuSeconds")) / writes],
   ]);
+}
+
+function sum(slices: readonly Slice[], field: keyof Slice): number {
+  return slices.reduce((total, one) => total + one[field], 0);
 }
 
 /** Returns the slices of each phase, by program. */

@@ -48,7 +48,7 @@ test("a follower with a client never waits for a timer", async () => {
   const step = fc.constantFrom("forward", "read", "watch", "write", "many writes", "wait");
   const property = fc.property(fc.array(step, { maxLength: 6 }), async (steps) => {
     const { cluster, readers, write, wait, lagOf } = await unwatchedCluster();
-    const [follower] = cluster.followers();
+    const follower = cluster.member("2");
     for (const kind of steps) {
       readers.arePresent = kind === "watch";
       if (kind === "forward") await write(follower);
