@@ -23,11 +23,13 @@ export function collectChanges(start: number): void {
   void view.open({
     async read(signal, previous) {
       const [user, index] = [me.peek(), await readIndex(signal)];
+      const known = Math.max(previous?.index ?? 0, previous?.rows.index ?? 0);
       // Other permissions cover other keys, and a lower index means that the server was restored.
-      const isContinued = previous?.user === user && previous.rows.index <= index;
-      const rows = isContinued ? previous.rows : new RecentChanges("", "latest", KEY_LIMIT);
-      const next = Math.max(start, rows.index) + 1;
+      const isContinued = previous?.user === user && known <= index;
+      const next = Math.max(start, isContinued ? known : 0) + 1;
       const from = Math.min(index + 1, Math.max(next, index - CATCH_UP_MAX));
+      // If indexes are skipped, as after a restore, a previous row may no longer be its key's latest change.
+      const rows = isContinued && from === next ? previous.rows : new RecentChanges("", "latest", KEY_LIMIT);
       const hasDirectory = readableDirectories(user?.read ?? []).length > 0;
       const gaps = hasDirectory ? await readRange("", from, index, rows, signal) : [];
       const skipped = from === next ? [] : [{ from: next, through: from - 1 }];

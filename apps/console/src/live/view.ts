@@ -60,6 +60,8 @@ export class View<T> {
   #lastRead = Promise.resolve();
   /** True if the data is known to need a read. */
   #isDue = false;
+  /** True if the data may lack earlier events. Later ones are not applied to it, because they would hide the gap. */
+  #hasGap = false;
   #isOutdated = false;
   /** The durations of the last two reads. The shorter one sets the pause, so that one stall does not. */
   #readsMs = [0, 0];
@@ -102,7 +104,7 @@ export class View<T> {
       const data = await untracked(() => source.read(scope.signal, this.state.peek().data));
       scope.signal.throwIfAborted();
       // A lagging member behind a load balancer lacks events that the view has already received.
-      this.#isDue = (source.follow?.indexOf?.(data) ?? minimumIndex) < minimumIndex;
+      this.#isDue = this.#hasGap = (source.follow?.indexOf?.(data) ?? minimumIndex) < minimumIndex;
       this.state.value = { data: this.#applied(data, early), error: null, atMs: performance.now() };
     } catch (error) {
       if (scope.signal.aborted) return this.#lastRead;
@@ -122,7 +124,7 @@ export class View<T> {
   invalidate(): void {
     // The first poll of a page that is still loading does not depend on the stream.
     if (this.#source?.follow === undefined && this.#reading !== null && this.state.peek() === EMPTY) return;
-    this.#isDue = true;
+    this.#isDue = this.#hasGap = true;
     this.#setOutdated(true);
     void this.reload();
   }
@@ -139,6 +141,7 @@ export class View<T> {
   }
 
   #applied(data: T, events: readonly KeyEvent[]): T {
+    if (this.#hasGap) return data;
     const follow = this.#source?.follow;
     const index = follow?.indexOf?.(data) ?? 0;
     const later = events.filter(({ node }) => node.modifiedIndex > index);
