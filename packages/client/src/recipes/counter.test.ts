@@ -167,6 +167,6 @@ test("backs off after losing races repeatedly", async () => {
 
   expect(await time.run(new Counter(client, "/n").add(1))).toBe(25);
 
-  // The requests alone take a third of this virtual time.
-  expect(time.nowMs).toBeGreaterThan(2_450);
+  // The requests alone take less than a second of virtual time.
+  expect(time.nowMs).toBeGreaterThan(25_000);
 });

@@ -19,6 +19,10 @@ export class SimulatedTime implements Clock {
     return () => this.#timers.delete(timer);
   }
 
+  monotonicMs(): number {
+    return this.nowMs;
+  }
+
   delay(delayMs: number): Promise<void> {
     return new Promise((resolve) => void this.after(delayMs, resolve));
   }
