@@ -1,5 +1,6 @@
-import { afterEach, expect, test, vi } from "vitest";
-import { createRole, createUser, enableAccess, grantPattern, lossWith } from "./users.ts";
+import { afterEach, expect, onTestFinished, test, vi } from "vitest";
+import { me, mayWrite, readableForm } from "../session/me.ts";
+import { createRole, createUser, enableAccess, fullGuestAccess, grantPattern, lossWith } from "./users.ts";
 
 afterEach(() => void vi.unstubAllGlobals());
 
@@ -74,4 +75,20 @@ test("warns that deleting the guest role denies clients without credentials", ()
   expect(lossWith("guest", { ...known, isEnabled: false })).toBe("This role is not in use.");
   expect(lossWith("reader", known)).toBe("bob will lose its permissions.");
   expect(lossWith("writer", known)).toBe("No user has this role.");
+});
+
+test("warns exactly if guests may list the root directory or write any key", () => {
+  const patterns = ["*", "/*", "/", "/a", "/a*", "/a/*"];
+  const guest = { kind: "guest", name: null, isRoot: false, isReadOnly: false, isGateway: false } as const;
+  onTestFinished(() => void (me.value = null));
+  for (const read of patterns)
+    for (const write of patterns) {
+      const role = { name: "guest", read: [read], write: [write] };
+      me.value = { ...guest, read: role.read, write: role.write, index: 1 };
+      const allowed = [readableForm("") !== null && "read", mayWrite("/other") && "write"];
+
+      expect(fullGuestAccess({ isEnabled: true, users: [], roles: [role] })).toBe(
+        allowed.filter(Boolean).join(" and "),
+      );
+    }
 });

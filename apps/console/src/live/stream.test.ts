@@ -77,3 +77,32 @@ test("reports a member without a leader, and backs off until it has one", async 
   ]);
   stream.receive(page, { type: "leave" });
 });
+
+test("starts a tab that joins at the last index that the stream has reached", async () => {
+  const { body, write } = openBody();
+  vi.stubGlobal("location", { href: "http://127.0.0.1:1/ui/worker.js" });
+  vi.stubGlobal("fetch", async (url: string) =>
+    url.endsWith("/me") ? Response.json({ read: ["/*"], index: 5 }) : new Response(body),
+  );
+  const seen: FromStream[] = [];
+  const [stream, page] = [new ChangeStream(), pageOf(seen)];
+  stream.receive(page, { type: "join" });
+  await expect.poll(() => seen.at(-1)?.type).toBe("start");
+  const events = [{ action: "set", node: { key: "/a", value: "1", createdIndex: 6, modifiedIndex: 6 } }];
+
+  for (const [type, data, index] of [
+    ["changes", { index: 6, events }, 6],
+    ["gap", { from: 7, through: 9 }, 9],
+    ["progress", { index: 11 }, 11],
+  ] as const) {
+    const count = seen.length;
+    write(`event: ${type}\ndata: ${JSON.stringify(data)}\n\n`);
+    await expect.poll(() => seen.length).toBeGreaterThan(count);
+    const late: FromStream[] = [];
+    const latePage = pageOf(late);
+    stream.receive(latePage, { type: "join" });
+    stream.receive(latePage, { type: "leave" });
+    expect(late.at(-1)).toEqual({ type: "start", index, directories: [""] });
+  }
+  stream.receive(page, { type: "leave" });
+});

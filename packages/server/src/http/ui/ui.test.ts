@@ -2,6 +2,7 @@
 
 import { gzipSync } from "node:zlib";
 import type { HttpHandler, HttpRequest, HttpResponse } from "@kv/rafthttp/http";
+import * as fc from "fast-check";
 import { beforeEach, expect, test, vi } from "vitest";
 import { checkedHandler } from "../../../test/support/http/leak-check.ts";
 import { bodyOf, fakeRequest, headerOf } from "../../../test/support/http/fake-request.ts";
@@ -152,6 +153,37 @@ test("counts the keys of a directory with a TTL as expiring", async () => {
     ],
   });
   expect(await json("/ui/api/count/d/a/b")).toMatchObject({ groups: [{ keys: 1, expires: true }] });
+});
+
+test("counts a key as expiring exactly if any directory above it has a TTL", async () => {
+  const directories = ["/a", "/a/b", "/a/b/c", "/a/bc", "/ab"];
+  let run = 0;
+  await fc.assert(
+    fc.property(fc.subarray(directories), async (expiring) => {
+      const top = `/${run++}`;
+      // Each directory has a key before its subdirectories and one after them, by name and by age.
+      for (const key of directories) {
+        await put(`/v2/keys${top}${key}`, expiring.includes(key) ? "dir=true&ttl=60" : "dir=true");
+        await put(`/v2/keys${top}${key}/0`, "value=1");
+      }
+      for (const key of directories) await put(`/v2/keys${top}${key}/z`, "value=1");
+      const covered = directories.filter((key) =>
+        expiring.some((above) => `${key}/`.startsWith(`${above}/`)),
+      );
+
+      const { groups }: { groups: { expires: boolean; keys: number }[] } = JSON.parse(
+        await bodyOf(await get(`/ui/api/count${top}`)),
+      );
+      expect(groups.find(({ expires }) => expires)?.keys ?? 0).toBe(2 * covered.length);
+    }),
+  );
+});
+
+test("reports that a directory has expired", async () => {
+  await put("/v2/keys/a", "dir=true&ttl=60");
+  server.store.deleteExpired(now() + 60_000_000_000n);
+
+  expect(await json("/ui/api/expiry/a/key?since=1")).toEqual({ directory: null, wasRemoved: true });
 });
 
 test("finds the directory that expires first", async () => {
