@@ -70,6 +70,8 @@ function rate(before: ClusterView, next: ClusterView): number | null {
   for (const { id, status } of next.members) {
     const old = before.members.find((member) => member.id === id)?.status;
     if (status === null || old == null || status.uptimeMs <= old.uptimeMs) continue;
+    // A restore raises the store index in a new term, and a new member's index starts with a snapshot.
+    if (status.term !== old.term || old.commit === 0) continue;
     return Math.max(0, ((status.etcdIndex - old.etcdIndex) / (status.uptimeMs - old.uptimeMs)) * 1_000);
   }
   return null;

@@ -28,6 +28,8 @@ async function readIdentity(gone: AbortSignal): Promise<void> {
   // A proxy may add its own credentials. Treat an unknown user as a guest.
   const user: Me = isDenied ? { ...found, kind: "guest" } : found;
   if (isSameMe(user, me.value)) return;
+  // The login may come from another tab, or from the dialog that has just enabled authentication.
+  if (user.kind === "user" && me.value?.kind !== "user") isLoggingIn.value = false;
   me.value = user;
   // Do not prompt a logged-in user who has no read permission. It would look like a wrong password.
   if (user.read.length === 0 && user.kind !== "user") isLoggingIn.value = true;

@@ -8,10 +8,20 @@ import { isInstalled, outputOf } from "../../../../testing/harness/programs.ts";
 const PYTHON = "/usr/bin/python3";
 const V2 = { ETCDCTL_API: "2" };
 
+/** etcdctl's default timeouts of 1 and 5 seconds do not cover bcrypt or an fsync on a loaded machine. */
+const flagsFor = ({ clientUrl }: { readonly clientUrl: string }): string[] => [
+  "--endpoints",
+  clientUrl,
+  "--timeout",
+  "1m",
+  "--total-timeout",
+  "1m",
+];
+
 describe.skipIf(!isInstalled("etcdctl", ["--help"]))("etcdctl", () => {
   test("runs set, get, ls, mkdir, update, rm and member list", async () => {
     await using server = await startSingle();
-    const ctl = (...args: string[]) => outputOf("etcdctl", ["--endpoints", server.clientUrl, ...args], V2);
+    const ctl = (...args: string[]) => outputOf("etcdctl", [...flagsFor(server), ...args], V2);
 
     expect(await ctl("set", "/app/color", "blue")).toBe("blue\n");
     expect(await ctl("get", "/app/color")).toBe("blue\n");
@@ -30,7 +40,7 @@ describe.skipIf(!isInstalled("etcdctl", ["--help"]))("etcdctl", () => {
 
   test("manages users and roles, and enables authentication", async () => {
     await using server = await startSingle();
-    const ctl = (...args: string[]) => outputOf("etcdctl", ["--endpoints", server.clientUrl, ...args], V2);
+    const ctl = (...args: string[]) => outputOf("etcdctl", [...flagsFor(server), ...args], V2);
     const asRoot = (...args: string[]) => ctl("-u", "root:rootpw", ...args);
     const asAlice = (...args: string[]) => ctl("-u", "alice:alicepw", ...args);
 
@@ -89,7 +99,7 @@ describe.skipIf(!isInstalled("etcdctl", ["--help"]))("etcdctl", () => {
 
   test("prints the same output as with etcd for the remaining commands", async () => {
     await using server = await startSingle();
-    const ctl = (...args: string[]) => outputOf("etcdctl", ["--endpoints", server.clientUrl, ...args], V2);
+    const ctl = (...args: string[]) => outputOf("etcdctl", [...flagsFor(server), ...args], V2);
 
     for (const [command, expected] of REST) {
       const output = ctl(...command.split(" "));
@@ -107,7 +117,7 @@ describe.skipIf(!isInstalled("etcdctl", ["--help"]))("etcdctl", () => {
 
   test("adds and lists a member", async () => {
     await using server = await startSingle();
-    const ctl = (...args: string[]) => outputOf("etcdctl", ["--endpoints", server.clientUrl, ...args], V2);
+    const ctl = (...args: string[]) => outputOf("etcdctl", [...flagsFor(server), ...args], V2);
 
     const added = await ctl("member", "add", "new", "http://127.0.0.1:1");
     const id = /^Added member named new with ID ([\da-f]+) to cluster\n/.exec(added)?.[1] ?? "";
@@ -125,12 +135,8 @@ describe.skipIf(!isInstalled("etcdctl", ["--help"]))("etcdctl", () => {
   test("watch prints the next change", async () => {
     await using server = await startSingle();
 
-    const watched = outputOf(
-      "etcdctl",
-      ["--endpoints", server.clientUrl, "watch", "--after-index", "1", "/w"],
-      V2,
-    );
-    await outputOf("etcdctl", ["--endpoints", server.clientUrl, "set", "/w", "seen"], V2);
+    const watched = outputOf("etcdctl", [...flagsFor(server), "watch", "--after-index", "1", "/w"], V2);
+    await outputOf("etcdctl", [...flagsFor(server), "set", "/w", "seen"], V2);
 
     expect(await watched).toBe("seen\n");
   });
