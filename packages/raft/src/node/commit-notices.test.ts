@@ -62,6 +62,19 @@ test("a follower with a client never waits for a timer", async () => {
   await fc.assert(property, { numRuns: 25 });
 });
 
+test("a follower that withdraws its offer after the commit gets the held notice", async () => {
+  const { cluster, readers, write, lagOf } = await unwatchedCluster();
+  const follower = cluster.member("2");
+  readers.arePresent = true;
+  follower.disk.hold();
+  await write();
+
+  follower.disk.release();
+  await cluster.settle();
+
+  expect(lagOf(follower)).toBe(0);
+});
+
 test("a leader that stops sends the notices that it holds", async () => {
   const { cluster, leader, lagOf } = await unwatchedCluster();
   const followers = cluster.followers();
