@@ -28,7 +28,7 @@ const kvctlFlags = [...GLOBAL_FLAGS, VERSION_FLAG, HELP_FLAG, ...commands.flatMa
 const PUBLIC = /raft paper|thesis|RFC \d+/i;
 
 test("the README has at most 750 words", () => {
-  expect(readFileSync(join(ROOT, "README.md"), "utf8").match(/\S+/g).length).toBeLessThanOrEqual(750);
+  expect(wordsIn("README.md")).toBeLessThanOrEqual(750);
 });
 
 test.each(["quick-start", "tutorial"])("the %s starts and installs kv as the README does", (name) => {
@@ -135,16 +135,32 @@ describe("the manual", () => {
     "docs/reference/kv-api.md": 2,
     "docs/reference/kvctl.md": 1,
     "docs/reference/kvd.md": 2,
-    "docs/start/concepts.md": 1,
   };
 
   test("explains feature levels only on their page and in the migration section", () => {
     const excess = pages
-      .filter(({ path }) => !/^docs\/(migrate\/|operate\/feature-levels)/.test(path))
+      .filter(({ path }) => !/^docs\/(migrate\/|operate\/(feature-levels|upgrade-to-2))/.test(path))
       .map(({ path, prose }) => [path, prose.match(/\bfeature\s+levels?\b|\blevel\s+[01]\b/gi) ?? []])
       .filter(([path, mentions]) => mentions.length > (LEVEL_MENTIONS[path] ?? 0));
 
     expect(excess).toStrictEqual([]);
+  });
+
+  // Unlike the test above, this one also reads code and link targets.
+  test("mentions no feature level in the pages for starting, developing, deploying and securing", () => {
+    const mentions = pages
+      .filter(({ path }) => /^docs\/(start|develop|deploy|secure)\//.test(path))
+      .flatMap(({ path }) =>
+        (sourceOf(path).match(/feature[\s_-]*level|\blevels?[\s=-]+\d/gi) ?? []).map(
+          (text) => `${path}: ${text}`,
+        ),
+      );
+
+    expect(mentions).toStrictEqual([]);
+  });
+
+  test("has at most 60,000 words", () => {
+    expect(pages.reduce((sum, { path }) => sum + wordsIn(path), 0)).toBeLessThanOrEqual(60_000);
   });
 
   test("gives each page a distinct title, also in the singular", () => {
@@ -181,6 +197,15 @@ describe("source comments", () => {
     expect(citing).toStrictEqual([]);
   });
 });
+
+function sourceOf(path) {
+  return readFileSync(join(ROOT, path), "utf8");
+}
+
+/** Counts words as `wc -w` does, so code and the bars of tables count too. */
+function wordsIn(path) {
+  return sourceOf(path).match(/\S+/g).length;
+}
 
 function linkResolves(from, target) {
   const [file, anchor] = target.split("#", 2);

@@ -14,9 +14,9 @@ const SCENARIOS = {
   async "live-config.mjs"(start, kvctl) {
     const app = start();
     await app.prints(/started: .*'info'/);
-    kvctl("set", "/config/web", '{"maxConnections":-1}');
-    await app.prints(/keeping the previous settings: .*\/config\/web: maxConnections/, "stderr");
-    kvctl("set", "/config/web", '{"logLevel":"debug"}');
+    kvctl("set", "/config/api", '{"maxConnections":-1}');
+    await app.prints(/keeping the previous settings: .*\/config\/api: maxConnections/, "stderr");
+    kvctl("set", "/config/api", '{"logLevel":"debug"}');
     await app.prints(/changed: .*'debug'/);
     await app.stop();
   },

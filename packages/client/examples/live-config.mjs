@@ -1,7 +1,7 @@
 // Live configuration: prints the current settings and each valid change. An invalid change is logged and ignored.
 //
 //   node live-config.mjs
-//   kvctl set /config/web '{"logLevel":"debug"}'
+//   kvctl set /config/api '{"logLevel":"debug"}'
 
 import { Client, TypedKey } from "@kv/client";
 import { z } from "zod";
@@ -14,7 +14,7 @@ const Config = z
   .prefault({}); // Use the defaults while the key does not exist.
 
 const client = new Client({ endpoints: process.env.KV_ENDPOINTS?.split(",") });
-const config = await new TypedKey(client, "/config/web", Config).live({
+const config = await new TypedKey(client, "/config/api", Config).live({
   onChange: (value) => console.log("changed:", value),
   onError: (error) => console.error(`keeping the previous settings: ${String(error)}`),
 });
