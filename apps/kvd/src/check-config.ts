@@ -1,14 +1,15 @@
 // Implements --check-config: the validation of a start, and the warnings that would follow it. It is safe to run
 // while the member is running.
 
-import { systemClock } from "@kv/server";
-import { validateInitialCluster } from "@kv/server/internal/member";
+import { nodeFileSystem, systemClock } from "@kv/server";
+import { checkDataDir, checkFirstStart } from "@kv/server/internal/member";
 import { HISTORY_SHORTENED, initialLevelOf, shortRetention } from "@kv/server/internal";
 import type { KvdConfig } from "./config/config.ts";
+import { checkDiscovery } from "./discovery/initial-cluster.ts";
 import { KvdError } from "./errors.ts";
 import { AuditWriter } from "./log/audit-writer.ts";
 import type { Logger } from "./log/logger.ts";
-import { hasWal } from "./member/data-dir.ts";
+import { checkWritable } from "./member/data-dir.ts";
 import { Certificates, type TlsSetup } from "./tls/reloader.ts";
 import { validate } from "./validate.ts";
 
@@ -29,9 +30,12 @@ export async function checkConfig(config: KvdConfig, logger: Logger): Promise<vo
   const retention = initialLevelOf(server) > 0 ? shortRetention(server) : null;
   if (retention !== null)
     logger.warn(HISTORY_SHORTENED.message, { code: HISTORY_SHORTENED.code, ...retention });
-  // A start leaves this check to the server, which first resolves discovery and inspects the WAL.
-  const usesDiscovery = config.discovery.url !== "" || config.discoverySrv !== "";
-  if (!usesDiscovery && !(await hasWal(server))) await validateInitialCluster(server);
+  // A start makes the following checks while it opens the data directory.
+  await checkWritable(server.dataDir);
+  const { isEmpty } = await checkDataDir(server, { fileSystem: nodeFileSystem, logger });
+  if (!isEmpty) return;
+  if (config.discovery.url !== "") checkDiscovery(config);
+  else if (config.discoverySrv === "") await checkFirstStart(server);
 }
 
 async function inspectCertificates(setup: TlsSetup, urls: readonly string[], logger: Logger): Promise<void> {

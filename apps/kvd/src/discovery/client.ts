@@ -64,6 +64,26 @@ const errorResponse = z.object({
   index: z.number().default(0),
 });
 
+/** Parses the value of --discovery. @throws {KvdError} `E_DISCOVERY` */
+export function parseTokenUrl(url: string): URL {
+  const parsed = URL.parse(url);
+  if (parsed !== null && /^https?:$/.test(parsed.protocol) && parsed.host !== "") return parsed;
+  throw new KvdError("E_DISCOVERY", `invalid discovery URL ${JSON.stringify(url)}`, {
+    fields: { code: "discovery-url-invalid" },
+  });
+}
+
+/** Parses the value of --discovery-proxy, whose scheme is optional. @throws {KvdError} `E_DISCOVERY` */
+export function parseProxyUrl(proxy: string): URL {
+  const parsed = URL.parse(/^[a-z][a-z0-9+.-]*:\/\//i.test(proxy) ? proxy : `http://${proxy}`);
+  if (parsed !== null && /^https?:$/.test(parsed.protocol)) return parsed;
+  throw new KvdError(
+    "E_DISCOVERY",
+    `invalid proxy address ${JSON.stringify(withoutUserinfo(proxy))}: expected an http or https URL`,
+    { fields: { code: "discovery-proxy-invalid" } },
+  );
+}
+
 /** A client for one discovery token. It sends one request at a time. */
 export class DiscoveryService {
   /** Scheme, host and port. */
@@ -78,12 +98,7 @@ export class DiscoveryService {
    * @throws {KvdError} `E_DISCOVERY` if `url` or `proxy` is invalid.
    */
   constructor(url: string, proxy: string | null, beforeTls: () => void) {
-    const parsed = URL.parse(url);
-    if (parsed === null || !/^https?:$/.test(parsed.protocol) || parsed.host === "") {
-      throw new KvdError("E_DISCOVERY", `invalid discovery URL ${JSON.stringify(url)}`, {
-        fields: { code: "discovery-url-invalid" },
-      });
-    }
+    const parsed = parseTokenUrl(url);
     this.origin = parsed.origin;
     this.#path = parsed.pathname.replace(/\/+$/, "");
     // Follow redirects as etcd does: discovery services have redirected http to https.
@@ -192,16 +207,8 @@ function dispatcherFor(proxy: string | null): Dispatcher {
     checkServerIdentity,
   };
   if (proxy === null) return new Agent({ connect });
-  const uri = URL.parse(/^[a-z][a-z0-9+.-]*:\/\//i.test(proxy) ? proxy : `http://${proxy}`);
-  if (uri === null || !/^https?:$/.test(uri.protocol)) {
-    throw new KvdError(
-      "E_DISCOVERY",
-      `invalid proxy address ${JSON.stringify(withoutUserinfo(proxy))}: expected an http or https URL`,
-      { fields: { code: "discovery-proxy-invalid" } },
-    );
-  }
   return new ProxyAgent({
-    uri: uri.href,
+    uri: parseProxyUrl(proxy).href,
     connect,
     proxyTls: connect,
     requestTls: { checkServerIdentity },

@@ -8,6 +8,7 @@ import { memberId, parseInitialCluster } from "@kv/server/internal/member";
 import type { ServerConfig } from "@kv/server";
 import type { KvdConfig } from "../config/config.ts";
 import { hasWal } from "../member/data-dir.ts";
+import { parseProxyUrl, parseTokenUrl } from "./client.ts";
 import { joinThroughDiscovery, readDiscovery } from "./discovery.ts";
 import type { DiscoveryOptions } from "./discovery.ts";
 import { KvdError } from "../errors.ts";
@@ -58,17 +59,24 @@ export async function withDiscoveredCluster(
       );
     return server;
   }
-  if (server.initialClusterState === "existing") {
-    throw new KvdError("E_CLUSTER", "discovery URL should not be set when joining existing initial cluster", {
-      fields: { code: "discovery-with-existing-cluster" },
-    });
-  }
+  checkDiscovery(config);
   const id = memberId(server.initialAdvertisePeerUrls, discovery.url, null);
   const initialCluster = await joinThroughDiscovery(discoveryOptions(config, logger), {
     id,
     cluster: server.initialCluster,
   });
   return { ...server, initialCluster };
+}
+
+/** Checks the settings of a member without data that has --discovery. @throws {KvdError} `E_CLUSTER`, `E_DISCOVERY` */
+export function checkDiscovery({ server, discovery }: KvdConfig): void {
+  if (server.initialClusterState === "existing") {
+    throw new KvdError("E_CLUSTER", "discovery URL should not be set when joining existing initial cluster", {
+      fields: { code: "discovery-with-existing-cluster" },
+    });
+  }
+  parseTokenUrl(discovery.url);
+  if (discovery.proxy !== "") parseProxyUrl(discovery.proxy);
 }
 
 /**

@@ -1,7 +1,7 @@
 // Checks whether the data directory belongs to a member or a proxy, and whether it is writable. @kv/server
 // checks its contents.
 
-import { readdir, rm, rmdir, writeFile } from "node:fs/promises";
+import { access, constants, readdir, rm, rmdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { nodeFileSystem } from "@kv/server";
 import type { ServerConfig } from "@kv/server";
@@ -119,6 +119,21 @@ export async function ensureWritable(dir: string): Promise<boolean> {
     throw inaccessibleDataDir(error);
   }
   return isNew;
+}
+
+/**
+ * Checks what {@link ensureWritable} does, without writing. A missing directory passes, because a service manager may
+ * create it.
+ *
+ * @throws {KvdError} `E_DATA_DIR`
+ */
+export async function checkWritable(dir: string): Promise<void> {
+  try {
+    await access(dir, constants.W_OK | constants.X_OK);
+  } catch (error) {
+    if (!isSystemError(error)) throw error;
+    if (error.code !== "ENOENT") throw inaccessibleDataDir(error);
+  }
 }
 
 /**

@@ -1,17 +1,18 @@
-// A property test over the listeners and the TLS settings: --check-config fails if and only if the start does.
+// Checks that --check-config fails if and only if the start does, for listeners, TLS settings and data directories.
 // Members start in this process, because hundreds of processes would take minutes.
 
 import { once } from "node:events";
-import { existsSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { existsSync, globSync, mkdtempSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { ConnectionLimit } from "@kv/server";
+import { ConnectionLimit, StartError } from "@kv/server";
 import { afterAll, expect, test } from "vitest";
 import { makeCa, makeCertificate, writeCrl } from "../../../../testing/harness/certificates.ts";
 import { seededRandom } from "../../../../testing/harness/covering-rows.ts";
 import { freePort } from "../../../../testing/support/free-port.mjs";
 import { sampled } from "../../../../testing/support/sampled.mjs";
+import { unpackArchive } from "../../../../testing/support/unpack-archive.mjs";
 import { checkConfig } from "../../src/check-config.ts";
 import { configFrom, type KvdConfig } from "../../src/config/config.ts";
 import { FlagSet } from "../../src/config/flag-set.ts";
@@ -21,6 +22,7 @@ import { Listeners } from "../../src/http/listeners.ts";
 import { createLogger } from "../../src/log/logger.ts";
 import { start } from "../../src/start.ts";
 
+const FIXTURES = join(import.meta.dirname, "../../../../packages/server/fixtures");
 const dir = mkdtempSync(join(tmpdir(), "kvd-check-"));
 afterAll(() => rmSync(dir, { recursive: true, force: true }));
 
@@ -50,6 +52,72 @@ test("the check fails if and only if the start does, and writes no file", async 
     rmSync(dataDir, { recursive: true, force: true });
   }
   expect([...outcomes]).toEqual(expect.arrayContaining(["ok", "E_LISTEN", "E_TLS"]));
+});
+
+const AUTO = "--initial-cluster-state=auto";
+const EXISTING = "--initial-cluster-state=existing";
+const OPEN_TLS = [
+  "--listen-client-urls=https://127.0.0.1:0",
+  `--cert-file=${cert}`,
+  `--key-file=${key}`,
+  `--trusted-ca-file=${ca.cert}`,
+  "--client-cert-auth=false",
+];
+
+test.for<[fixture: string, flags: string[], expected: string]>([
+  ["etcd-3/etcd-3.5", ["--take-over-v3-data", "--feature-level=1"], "v3-data-hidden"],
+  ["etcd-3/etcd-3.5", ["--take-over-v3-data"], "ok"],
+  ["etcd-3/etcd-3.5", [], "v3-data-present"],
+  ["1.5.0/data", [AUTO], "auto-needs-level"],
+  ["1.5.0/data", [AUTO, "--initial-feature-level=3"], "auto-needs-level"],
+  ["1.5.0/data", [AUTO, "--feature-level=3"], "ok"],
+  ["1.5.0/level-1/data", [AUTO], "ok"],
+  ["1.5.0/level-3/data", [AUTO], "ok"],
+  ["1.5.0/restored-3/data", [AUTO], "ok"],
+  ["1.5.0/data", [`--wal-dir=${join(dir, "no-wal")}`], "wal-not-moved"],
+  ["1.5.0/from-etcd/data", OPEN_TLS, "takeover-mtls-required"],
+  ["1.5.0/level-3/data", OPEN_TLS, "ok"],
+  ["1.5.0/data", [EXISTING], "ok"],
+  ["", [EXISTING], "join-no-peers-listed"],
+])("with the data of %j and %j, the check and the start give %s", async ([fixture, flags, expected]) => {
+  const root = mkdtempSync(join(dir, "recorded-"));
+  if (fixture !== "") unpackArchive(join(FIXTURES, `${fixture}.tar.gz`), root);
+  const dataDir = existsSync(join(root, "a")) ? join(root, "a") : root;
+  // A member that has joined a cluster after its takeover lacks this file.
+  rmSync(join(dataDir, "member/replace-etcd3"), { force: true });
+  const config = configOf([
+    `--data-dir=${dataDir}`,
+    // A start that fails leaves its ports to the process's exit.
+    "--listen-peer-urls=http://127.0.0.1:0",
+    "--listen-client-urls=http://127.0.0.1:0",
+    `--advertise-client-urls=http://127.0.0.1:${PORTS[1]}`,
+    `--initial-advertise-peer-urls=http://127.0.0.1:${PORTS[0]}`,
+    `--initial-cluster=default=http://127.0.0.1:${PORTS[0]}`,
+    ...flags,
+  ]);
+  const files = (): unknown => globSync(`${root}/**`).map((path) => [path, statSync(path).mtimeMs]);
+  const before = files();
+
+  const checked = await outcomeOf(() => checkConfig(config, logger));
+  expect(files()).toEqual(before);
+  const started = await outcomeOf(async () => {
+    const running = await start(config, logger);
+    // The member holds the directory's lock.
+    await checkConfig(config, logger).finally(() => running.close());
+  });
+
+  expect([checked.split(" ").at(-1), started]).toEqual([expected, checked]);
+});
+
+test.for<[flags: string[], expected: string]>([
+  [["--discovery=nonsense"], "discovery-url-invalid"],
+  [["--discovery=http://127.0.0.1:1/x", "--discovery-proxy=ftp://127.0.0.1"], "discovery-proxy-invalid"],
+  [["--discovery=http://127.0.0.1:1/x", EXISTING], "discovery-with-existing-cluster"],
+  [["--discovery=http://127.0.0.1:1/x", "--discovery-proxy=127.0.0.1:1"], "ok"],
+])("the check of %j gives %s", async ([flags, expected]) => {
+  const config = configOf([`--data-dir=${join(dir, "data")}`, ...flags]);
+
+  expect((await outcomeOf(() => checkConfig(config, logger))).split(" ").at(-1)).toBe(expected);
 });
 
 test("the check rejects a directory as the audit log", async () => {
@@ -132,7 +200,7 @@ async function outcomeOf(action: () => Promise<void>): Promise<string> {
     await action();
     return "ok";
   } catch (error) {
-    if (!(error instanceof KvdError)) throw error;
+    if (!(error instanceof KvdError || error instanceof StartError)) throw error;
     return `${error.code}: ${error.fields?.["code"]}`;
   }
 }

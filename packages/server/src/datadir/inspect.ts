@@ -97,6 +97,11 @@ export async function hasWal(
   return false;
 }
 
+/** Reads the last WAL segment without a lock. @throws {WalError} */
+export function scanLastSegment({ paths, fileSystem }: DataDir): ReturnType<typeof scanLog> {
+  return scanLog(paths.wal, { at: END, fileSystem, visitor: { isDone: () => false } });
+}
+
 async function databaseOf({ paths, fileSystem }: DataDir): Promise<DataDirFacts["database"]> {
   const status = await fileSystem.status(paths.v3Database);
   if (status === null) return "missing";
@@ -115,12 +120,13 @@ async function lostWalErrorOf({ paths, fileSystem }: DataDir): Promise<WalError 
 
 async function lastWriterOf(
   database: DataDirFacts["database"],
-  { config, paths, fileSystem }: InspectContext,
+  context: InspectContext,
 ): Promise<DataDirFacts["lastWriter"]> {
+  const { config, fileSystem } = context;
   if (database === "v3-data") return null;
   if (database === "missing" && (await findReplacementMarker(config.dataDir, fileSystem)) !== null)
     return null;
-  const scan = await scanLog(paths.wal, { at: END, fileSystem, visitor: { isDone: () => false } });
+  const scan = await scanLastSegment(context);
   return scan.format === undefined ? (scan.hasPadding ? "etcd3" : null) : "kv";
 }
 

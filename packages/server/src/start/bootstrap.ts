@@ -57,7 +57,7 @@ async function start(context: StartContext, converted: Store | null = null): Pro
 }
 
 /** Wraps a WAL error in etcd's message, whose prefix operators match. */
-function asStartError(cause: WalError): StartError {
+export function asStartError(cause: WalError): StartError {
   const options = (code: string) => ({ cause, fields: { code, walError: cause.code } });
   // After a system error (disk, permissions, space) the WAL itself may be intact.
   if (cause.code === "E_LOCKED" || cause.systemCode !== null) {

@@ -6,12 +6,13 @@
 import type { NodeId } from "@kv/raft";
 import type { Store } from "@kv/store";
 import type { OpenedStorage } from "@kv/wal";
-import { initialLevelOf } from "../config/config.ts";
+import { initialLevelOf, type ServerConfig } from "../config/config.ts";
 import { BASE_LEVEL, featureLevelOf } from "../config/feature-level.ts";
 import { clusterVersionIn } from "../entries/summary.ts";
 import { VERSION_PATH } from "../entries/v2/request.ts";
 import { StartError } from "../errors/fatal-errors.ts";
 import type { Founding } from "../cluster/founders.ts";
+import type { DataDir } from "../datadir/state-file.ts";
 import type { StartContext } from "./context.ts";
 import { marker } from "../datadir/markers.ts";
 
@@ -25,9 +26,23 @@ export async function recordFounding(
 }
 
 /** Returns how this member created its cluster, if both its data and its settings request a level above 0. */
-export async function readFounding(context: StartContext, clusterId: NodeId): Promise<Founding | undefined> {
+export async function readFounding(
+  context: DataDir & Pick<StartContext, "config">,
+  clusterId: NodeId,
+): Promise<Founding | undefined> {
   const stored = await marker(context, "initial-level").read();
   return stored?.clusterId === clusterId && initialLevelOf(context.config) > 0 ? stored.mode : undefined;
+}
+
+/** Whether the snapshot in `store`, or an entry after it, has a level above 0. */
+export function hasRaisedLevel({ log }: OpenedStorage, store: Store): boolean {
+  const versions = [store.peek(VERSION_PATH), ...log.entries.map(clusterVersionIn)];
+  return versions.some((version) => featureLevelOf(version) > 0);
+}
+
+/** Whether the settings allow a restart only on data above level 0, or on data that `auto` has created. */
+export function requiresRaisedLevel({ initialClusterState, featureLevel = 0 }: ServerConfig): boolean {
+  return initialClusterState === "auto" && featureLevel === 0;
 }
 
 /**
@@ -36,10 +51,12 @@ export async function readFounding(context: StartContext, clusterId: NodeId): Pr
  *
  * @throws {StartError}
  */
-export function checkAutoLevel({ log }: OpenedStorage, store: Store, { config }: StartContext): void {
-  if (config.initialClusterState !== "auto" || (config.featureLevel ?? 0) > 0) return;
-  const versions = [store.peek(VERSION_PATH), ...log.entries.map(clusterVersionIn)];
-  if (versions.some((version) => featureLevelOf(version) > 0)) return;
+export function checkAutoLevel(
+  config: ServerConfig,
+  founding: Founding | undefined,
+  isRaised: () => boolean,
+): void {
+  if (!requiresRaisedLevel(config) || founding === "auto" || isRaised()) return;
   const hint = `add --feature-level=${BASE_LEVEL} to raise the data permanently, or start without auto`;
   const fields = { code: "auto-needs-level", hint };
   throw new StartError("E_CLUSTER_CONFIG", "auto cannot use data of feature level 0", { fields });

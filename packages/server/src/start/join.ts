@@ -3,8 +3,8 @@
 import type { RemoteCluster } from "@kv/rafthttp/internal";
 import { decideStart, enforce } from "../guards/decide-start.ts";
 import { compareBytewise, otherInitialUrls, sameUrls } from "../cluster/urls.ts";
-import { releaseOf } from "../config/config.ts";
-import { StartError } from "../errors/fatal-errors.ts";
+import { releaseOf, type ServerConfig } from "../config/config.ts";
+import { StartError, type ErrorFields } from "../errors/fatal-errors.ts";
 import type { Member } from "../api/server-api.ts";
 import type { StartContext } from "./context.ts";
 import type { StartPlan } from "../replication/bootstrapped.ts";
@@ -17,7 +17,7 @@ const TIMEOUT_MS = 10_000;
 export async function joinCluster({ config, logger }: StartContext): Promise<StartPlan> {
   const listed = readInitialCluster(config);
   const options = { ...config, timeoutMs: TIMEOUT_MS };
-  const urls = otherInitialUrls(config);
+  const urls = joinUrls(config);
   const probes: PeerProbe[] = [];
   let rejection: StartError | null = null;
   for (const url of urls) {
@@ -52,11 +52,21 @@ export async function joinCluster({ config, logger }: StartContext): Promise<Sta
     enforce(decideStart("join", local, [...probes, ...versions]), logger);
     return { id, clusterId, peers: null, known: members };
   }
-  if (rejection !== null) throw rejection;
-  throw new StartError(
+  throw rejection ?? noClusterInfo({ code: "join-peers-unreachable" });
+}
+
+/** Returns the peer URLs that a joining member queries. @throws {StartError} if there are none. */
+export function joinUrls(config: ServerConfig): readonly string[] {
+  const urls = otherInitialUrls(config);
+  if (urls.length === 0) throw noClusterInfo({ code: "join-no-peers-listed" });
+  return urls;
+}
+
+function noClusterInfo(fields: ErrorFields): StartError {
+  return new StartError(
     "E_JOIN",
     "cannot fetch cluster info from peer urls: could not retrieve cluster information from the given urls",
-    { fields: { code: urls.length === 0 ? "join-no-peers-listed" : "join-peers-unreachable" } },
+    { fields },
   );
 }
 

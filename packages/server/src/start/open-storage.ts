@@ -29,7 +29,7 @@ import { planAuto } from "./auto.ts";
 import type { StartContext } from "./context.ts";
 import { openAfterEtcd35 } from "./etcd35-replay.ts";
 import { forceNewCluster, maybeRaiseRestored } from "./force-new-cluster.ts";
-import { checkAutoLevel, readFounding, recordFounding } from "./initial-level.ts";
+import { checkAutoLevel, hasRaisedLevel, readFounding, recordFounding } from "./initial-level.ts";
 import { joinCluster } from "./join.ts";
 import { bootstrapPlan, planNewCluster } from "./new-cluster.ts";
 import { checkRestored } from "./restored.ts";
@@ -98,7 +98,7 @@ export async function restart(context: StartContext, converted: Store | null): P
       logger.info("recovered store from snapshot", { raftIndex: snapshot.meta.index });
     }
     const founding = await readFounding(context, metadata.clusterId);
-    if (founding !== "auto") checkAutoLevel(opened, store, context);
+    checkAutoLevel(config, founding, () => hasRaisedLevel(opened, store));
     const isNew = !config.forceNewCluster && isRestored(opened, store);
     if (isNew) await checkRestored(metadata, store, context);
     const raised = isNew ? await maybeRaiseRestored(opened, store, context) : null;

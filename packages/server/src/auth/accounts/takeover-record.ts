@@ -8,6 +8,8 @@ import { recordNames, USERS } from "./auth-records.ts";
 
 /** It is outside /2, which a migration copies to other clusters. */
 const RECORD_PATH = "/0/etcd3_takeover";
+/** The same path, for a search of a snapshot's bytes. */
+export const TAKEOVER_RECORD_BYTES: Buffer = Buffer.from(JSON.stringify(RECORD_PATH));
 const WITH_V2_USERS = "v2-users";
 
 /** What a cluster remembers about etcd. */

@@ -14,5 +14,5 @@ export { Diagnostics } from "../../diagnostics/runner.ts";
 export { validateRequest } from "../../entries/v2/validate-request.ts";
 export { probeResponse, type ProbeChecks } from "../../http/admin/health.ts";
 export { withAuditLog, type AuditLogOptions } from "../../http/call/audit-log.ts";
-export { validateInitialCluster } from "../../start/new-cluster.ts";
+export { checkFirstStart, checkDataDir } from "../../start/preflight.ts";
 export { hasHost } from "@kv/http/internal";
