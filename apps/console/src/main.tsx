@@ -11,7 +11,7 @@ import { guardDrafts, passDrafts } from "./keys/drafts.ts";
 import { nameOf } from "./keys/path.ts";
 import { show, shown } from "./keys/shown.ts";
 import { openKeys, reveal } from "./keys/tree.tsx";
-import { credentials, restartStream, startLive } from "./live/live.ts";
+import { credentials, followPermissions, startLive } from "./live/live.ts";
 import { clearViews } from "./live/view.ts";
 import { ignoreRepeats } from "./parts/clicks.ts";
 import { clearNotices } from "./parts/notice.ts";
@@ -44,7 +44,7 @@ effect(() => {
   if (user === null) return;
   lastUser = user;
   untracked(() => {
-    if (before !== null) restartStream();
+    if (before !== null) followPermissions(user.read);
     if (before?.kind === user.kind && before.name === user.name) return;
     collectChanges(user.index);
     if (before === null) return;

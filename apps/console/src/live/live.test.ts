@@ -2,15 +2,16 @@
 
 import { ClientError } from "@kv/client";
 import { beforeEach, expect, onTestFinished, test, vi } from "vitest";
-import { liveness, startLive } from "./live.ts";
-import type { FromStream } from "./messages.ts";
+import { followPermissions, liveness, startLive } from "./live.ts";
+import type { FromStream, ToStream } from "./messages.ts";
 import { clearViews, View } from "./view.ts";
 
-const stream = vi.hoisted((): { send: (message: FromStream) => void } => ({ send: () => undefined }));
+const stream = vi.hoisted(() => ({ send: (_: FromStream): void => undefined, received: [] as ToStream[] }));
 vi.mock("./connection.ts", () => ({
   connect(receive: (message: FromStream) => void) {
     stream.send = receive;
-    return () => undefined;
+    stream.received = [];
+    return (message: ToStream) => void stream.received.push(message);
   },
 }));
 
@@ -113,4 +114,19 @@ test("stays live between progress reports, but not for ten seconds of silence", 
 
   stream.send({ type: "state", state: "live" });
   expect(liveness.value).toBe("live");
+});
+
+test("reads again after a change of permissions, but restarts the shared stream only for other directories", async () => {
+  const { respond } = openView();
+  await respond(10);
+
+  followPermissions(["/*"]);
+  expect([stream.received, liveness.value]).toEqual([[], "updating"]);
+  await respond(10);
+  followPermissions(["/a/*"]);
+  expect([stream.received, liveness.value]).toEqual([[{ type: "restart" }], "connecting"]);
+
+  // The stream may be about to start with the permissions in between.
+  followPermissions(["/*"]);
+  expect(stream.received).toHaveLength(2);
 });

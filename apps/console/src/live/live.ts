@@ -4,7 +4,8 @@ import { batch, computed, signal } from "@preact/signals";
 import { isAtOrBelow } from "../keys/path.ts";
 import { connect } from "./connection.ts";
 import type { FromStream, KeyEvent, StreamState, ToStream } from "./messages.ts";
-import { continueWithoutStream, deliver, outdatedCount, restartViews } from "./view.ts";
+import { watchedDirectories } from "./patterns.ts";
+import { continueWithoutStream, deliver, invalidateViews, outdatedCount, restartViews } from "./view.ts";
 
 /** Limits the render rate. */
 const BATCH_MS = 150;
@@ -20,6 +21,7 @@ export const liveness = computed(() =>
   streamState.value === "live" && outdatedCount.value > 0 ? "updating" : streamState.value,
 );
 
+/** The directories of the stream's last start. Empty while the next start is awaited. */
 let directories: readonly string[] = [];
 let waiting: KeyEvent[] = [];
 let flushedAtMs = 0;
@@ -36,8 +38,13 @@ export function useCredentials(header: string | null): void {
   send?.({ type: "login", authorization: header });
 }
 
-/** Starts the stream again with the directories that the user may now read. All views then read again. */
-export function restartStream(): void {
+/**
+ * Makes this tab's views read again after a change of permissions, and restarts the stream unless it already watches
+ * the right directories. A restart cancels the reads of all tabs, so only the first tab that notices must ask for one.
+ */
+export function followPermissions(readPatterns: readonly string[]): void {
+  if (JSON.stringify(watchedDirectories(readPatterns)) === JSON.stringify(directories))
+    return invalidateViews();
   become("connecting");
   send?.({ type: "restart" });
 }
@@ -80,5 +87,5 @@ function become(state: StreamState): void {
   if (state === "live") silence = setTimeout(() => (streamState.value = "broken"), SILENT_MS);
   else if (state === "connecting") restartViews(null);
   else continueWithoutStream();
-  if (state === "refused") directories = [];
+  if (state === "connecting" || state === "refused") directories = [];
 }

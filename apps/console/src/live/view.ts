@@ -188,6 +188,11 @@ export class View<T> {
 /** Makes all views read again. Every event after `index` follows. With null, the stream has yet to start. */
 export function restartViews(index: number | null): void {
   position = index;
+  invalidateViews();
+}
+
+/** Makes all views read again. */
+export function invalidateViews(): void {
   batch(() => views.forEach((view) => view.invalidate()));
 }
 

@@ -8,8 +8,8 @@ import { kvctl } from "../../../../testing/harness/kvctl.ts";
 import { initialCluster, newMember, type Member } from "../../../../testing/harness/member.ts";
 import { Browser } from "./browser.ts";
 
-/** Exceeds the console's longest pause between polls. */
-const SETTLE = { timeout: 20_000, interval: 250 };
+/** Exceeds two of the console's longest pauses: a tab polls for its permissions, and then a view may repeat a read. */
+const SETTLE = { timeout: 40_000, interval: 250 };
 const WRITES_PER_ROUND = 30;
 const NEEDLE = "needle";
 /** The keys under `/d`. Two that have a view of their own are written more often. */
