@@ -27,10 +27,22 @@ const QUOTED = new Map([
   ["Failed calls, follower partitioned", "Partitioned follower"],
 ]);
 
+/** Adds up one count of the table of writes from Node.js, for kv and for etcd. */
+function clientTotals(count: "failed" | "twice"): string[] {
+  const rows = tableRows(PAGE).filter(([, kv = ""]) => /^\d+ failed, /.test(kv));
+  const countIn = (cell: string) => Number(new RegExp(`(\\d+) ${count}`).exec(cell)![1]);
+  expect(rows).toHaveLength(6);
+  return [1, 2].map((column) => String(rows.reduce((sum, row) => sum + countIn(row[column]!), 0)));
+}
+
 test("the README's table quotes the performance page", () => {
   const [, , ...rows] = tableRows(/^\| Measurement.*(?:\n\|.*)+/m.exec(README)![0]);
 
-  expect(rows).toEqual([...QUOTED].map(([label, title]) => [label, ...quote(title)]));
+  expect(rows).toEqual([
+    ...[...QUOTED].map(([label, title]) => [label, ...quote(title)]),
+    ["Node.js client's failed calls, six scenarios", ...clientTotals("failed")],
+    ["Node.js client's calls applied twice", ...clientTotals("twice")],
+  ]);
 });
 
 test("the README's table has kv's worst rate, cost and failure, compared with etcd 3.5", () => {

@@ -177,7 +177,6 @@ export class Terminal {
 
   #asRun(text, machine) {
     return text
-      .replaceAll(" ~/kv-data", " kv-data")
       .replaceAll("10.0.0.", this.#network)
       .replaceAll(/localhost|127\.0\.0\.1/g, this.#network + LOCALHOST)
       .replaceAll(

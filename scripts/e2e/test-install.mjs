@@ -100,7 +100,7 @@ async function tryOtherManagers(kvd, kvctl) {
 /** Starts kvd as a page says, and runs each `console` block on a new server, because a reader may start with any. */
 async function runsCommands(page, bin) {
   const { blocks } = readDocument(page);
-  const [start] = blocks.flatMap(({ content }) => /^kvd --data-dir .*/m.exec(content) ?? []);
+  const [start] = blocks.flatMap(({ content }) => /^kvd$/m.exec(content) ?? []);
   const examples = blocks.filter(({ language }) => language === "console");
   for (const { content } of examples) {
     await using terminal = new Terminal({ bin });
@@ -282,7 +282,8 @@ async function tryOtherGitInstalls(url) {
 async function tryProject(url, manager, command) {
   const project = newProject();
   await check(`${manager}: programs from a git URL`, () => {
-    install(manager, [...command, url], { cwd: project });
+    // Unlike npm, pnpm does not let the examples import the client's zod.
+    install(manager, [...command, url, ...(manager === "pnpm" ? ["zod"] : [])], { cwd: project });
     return serves(join(project, "node_modules", ".bin"), process.env);
   });
   await check(`${manager}: every library from a git URL`, () => importsAll(project, "kv/"));

@@ -16,7 +16,7 @@ import { unusedUrl, type Run } from "../run.ts";
 
 type Scheme = "http" | "https";
 
-const MANUAL = join(import.meta.dirname, "../../../docs/develop/watches.md");
+const MANUAL = join(import.meta.dirname, "../../../docs/deploy/load-balancers.md");
 
 /** Keeps Traefik from contacting the internet. */
 const OFFLINE = "global: { checkNewVersion: false, sendAnonymousUsage: false }\n";

@@ -21,8 +21,8 @@ export const USAGE = `usage: kvd [flags]
 `;
 
 /** Printed before the usage by `--help`. The README has the same command. */
-export const FIRST_COMMAND = `kvd --data-dir ~/kv-data
-  starts a single member on http://localhost:2379
+export const FIRST_COMMAND = `kvd
+  starts a single member on http://localhost:2379, with data in default.etcd
 
 `;
 
