@@ -5,6 +5,7 @@ packages:
   - testing
 
 # Accept any installed pnpm 12 or later. The pin in package.json is for turbo and the bootstrap script.
+# Without this setting, pnpm would query the registry on every command.
 pmOnFail: ignore
 
 # No dependency may run install scripts.

@@ -5,7 +5,8 @@
 //   1  u64 n  n × (u64 length, entry)  u64 commit        MsgApp that continues at (term, index)
 //   2  u64 length, message                               any MsgApp; sets (term, index)
 //
-// Integers are big-endian.
+// Integers are big-endian. Type 1 is allowed if the message's `term` and `logTerm` equal the tracked term, and its
+// `index` the tracked index. It advances that index by n. An entry with an unexpected index closes the stream.
 
 import { Message, MessageType, type Entry, type NodeId } from "@kv/raft";
 import { decodeEntry } from "@kv/raft/codec";

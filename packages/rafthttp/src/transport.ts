@@ -3,6 +3,9 @@
 //   send ─► Peer ─┬─ append stream ──┐            ┌─► handler  POST /raft ──┐
 //                 ├─ message stream ─┼── network ─┤                         ├─► deliver ─► RaftReceiver
 //                 └─ POST /raft ─────┘            └─► StreamReader ─────────┘
+//
+// A sender must never contradict committed entries, or send a commit index above the follower's match index,
+// because etcd 2.3 panics on both.
 
 import { MessageType, NONE, type Message, type NodeId } from "@kv/raft";
 import type { PeerProtocol } from "./capabilities.ts";

@@ -117,7 +117,8 @@ export class FrozenStore {
   readonly #out = new JsonWriter(SLICE_BYTES + SPARE_BYTES);
   /**
    * Whether a `RawValue` is written as `#SIZE,UNITS:BYTES` instead of a string. Such a snapshot starts with its version, so
-   * that a release that cannot read it stops there.
+   * that a release that cannot read it stops there. `UNITS` is stored because counting it would take a fifth of a
+   * restart.
    */
   readonly #isRaw: boolean;
   #reuseBuffer = false;

@@ -1,5 +1,7 @@
 // Distinguishes a torn write from corruption in a segment with sync markers, where valid frames may follow a hole. See
 // repair.ts for other segments.
+//
+// After the last marker, a flipped bit passes as a torn write if its record contains an all-zero sector.
 
 import { isCleanMarker } from "./clean-shutdown.ts";
 import { frameLengthAt, isZero, recordHeadAt, type RecordHead } from "./decoder.ts";

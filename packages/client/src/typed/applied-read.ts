@@ -11,7 +11,7 @@ import { backoffMs } from "../retry.ts";
 import { pause } from "../runtime/clock.ts";
 import type { Node } from "../wire/schemas.ts";
 
-/** The version key and its marks, as docs/internals/disk-format.md specifies them. */
+/** The version key and its marks, as packages/server/src/api/apply-runs.ts specifies them. */
 const VERSION_KEY = "/_apply";
 const MARK = /^(?:start|step|files)(?: hidden)?$/;
 

@@ -1,5 +1,5 @@
 // The marks by which `kvctl apply`, `import`, `rollback` and `undo` join several writes into one change. They are a
-// protocol between kvctl and the history, which docs/internals/disk-format.md specifies.
+// protocol between kvctl and the history, and part of the stored format.
 
 /** The relative key that every run swaps in its directory. */
 export const VERSION_KEY = "/_apply";
@@ -7,7 +7,7 @@ export const VERSION_KEY = "/_apply";
 /** The relative key in which a running import lists its writes. It has a TTL. */
 export const IMPORT_KEY = "/_kvctl-import";
 
-/** The relative key in which an unfinished undo names its change. It has a TTL. */
+/** The relative key in which an unfinished undo names its change, by index or range and then path. It has a TTL. */
 export const UNDO_KEY = "/_kvctl-undo";
 
 /** The most indexes that one mark of an import lists. */

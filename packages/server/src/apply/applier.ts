@@ -112,7 +112,8 @@ export class Applier {
       : -1;
     const waiter = suffix < 0 ? null : this.#deps.requests.take(suffix);
     // Skip decoding if the waiter holds a request whose bytes decode to the same value, as those of v2 do
-    // (request-codec.test.ts).
+    // (request-codec.test.ts). Otherwise the proposer decodes its own entry, so that it applies exactly what its
+    // peers apply.
     const own = waiter?.value;
     const isKnown = own !== undefined && (isV2Request(own) || (own.method === "V3" && isVerbatim(own)));
     const request = isKnown ? own : decodeEntry(data);

@@ -1,4 +1,5 @@
 // A minimal reader for bbolt, etcd 3's database format. It reads only the pages on the path to a key.
+// npm has no maintained bbolt library.
 //
 // It takes no lock, so a server may be writing and reusing pages. A result is valid only if the transaction
 // ID did not change during the read.

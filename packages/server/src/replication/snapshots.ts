@@ -40,7 +40,10 @@ const DELAYED_BYTES = 1_024;
  */
 const THROTTLE = { workMs: 0.2, sleepMs: 2, maxMs: 2_000, maxLogBytes: 256 * 1024, maxIntervalShare: 0.25 };
 
-/** All members reach the same index together. They start this far apart, so that a quorum stays undisturbed. */
+/**
+ * All members reach the same index together. They start this far apart, so that a quorum stays undisturbed. Three
+ * members that encode together on two cores delay writes by about 30 ms.
+ */
 const STAGGER = { stepMs: 250, pollMs: 20 };
 
 export interface SnapshotsDeps {

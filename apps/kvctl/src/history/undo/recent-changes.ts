@@ -182,7 +182,10 @@ export function isHeartbeat({ writeCount }: RecentChange): boolean {
   return writeCount >= HEARTBEAT_WRITES;
 }
 
-/** Returns false for the ordinary life of expiring keys. */
+/**
+ * Returns false for the ordinary life of expiring keys. A resignation from a v3 election counts while its lease is
+ * alive. A user other than root needs the v3 API to check another user's lease, which otherwise counts as ended.
+ */
 export function countsAsChange({
   revision,
   changes,

@@ -1,7 +1,8 @@
 // Counts the HTTP/2 input that waits in this process, and decides when connections narrow their streams.
 //
 // Flow control has one rule: no request waits for a window until this budget is short. A proxy such as HAProxy 2.6 stops
-// reading a whole connection while one of its streams waits for a window, so each such wait risks a deadlock.
+// reading a whole connection while one of its streams waits for a window, so each such wait risks a deadlock. Its
+// settings do not identify it, so the rule applies to all clients.
 
 import { FairShare } from "../../memory/fair-share.ts";
 import { uploadBacklog } from "../../memory/upload-budget.ts";

@@ -4,7 +4,7 @@
 const SCRATCH_MAX_BYTES = 1024 * 1024;
 
 // Reused scratch buffer. Allocation dominates the cost of joining 64 KB, through page faults and garbage
-// collection.
+// collection. V8 also starts a full GC after 64 MiB of new buffers.
 let scratch = Buffer.allocUnsafeSlow(128 * 1024);
 
 /** Joins the chunks into a string with one character per byte. */

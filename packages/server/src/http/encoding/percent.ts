@@ -28,7 +28,10 @@ export function decodeFormText(raw: string): string {
   return isPlain(raw, true) ? raw : decode(raw);
 }
 
-/** Like `decodeFormText`, but yields after each slice. Also returns the bytes if decoding produced them. */
+/**
+ * Like `decodeFormText`, but yields after each slice. Also returns the bytes if decoding produced them. Only the member
+ * that receives a value can decode it in slices: followers decode while they apply, which is synchronous.
+ */
 export function* decodeFormTextInSlices(raw: string): Generator<void, DecodedText, void> {
   if (isPlain(raw, true)) return { text: raw, bytes: null };
   const bytes = Buffer.allocUnsafeSlow(raw.length);
