@@ -17,7 +17,9 @@ import { positiveNumber } from "../scenarios/options.ts";
 
 const KEYS = 1_000;
 const VALUE = "v".repeat(64);
-const WARM_UP_MS = 8_000;
+/** Three members on two cores spend about this long compiling their write paths. */
+const FIRST_WARM_UP_MS = 20_000;
+const WARM_UP_MS = 5_000;
 const SAMPLE_MS = 250;
 
 type Call = (key: string) => PromiseLike<unknown>;
@@ -39,7 +41,7 @@ using stack = new DisposableStack();
 const peer = stack.adopt(new Etcd3({ hosts: await etcd.url() }), (opened) => opened.close());
 
 /** The sets come first, because the other calls need the keys. */
-const CALLS: Readonly<Record<string, readonly [own: Call, peer: Call]>> = {
+const CALLS = {
   set: [(key) => client.keys.set(key, VALUE), (key) => peer.put(key).value(VALUE).exec()],
   "linearizable read": [(key) => client.keys.find(key), (key) => peer.get(key).string()],
   transaction: [
@@ -47,7 +49,10 @@ const CALLS: Readonly<Record<string, readonly [own: Call, peer: Call]>> = {
     // oxlint-disable-next-line promise/prefer-await-to-then -- this `then` is the transaction's branch
     (key) => peer.if(key, "Value", "==", VALUE).then(peer.put(key).value(VALUE)).commit(),
   ],
-};
+} satisfies Record<string, readonly [own: Call, peer: Call]>;
+
+await sample(kvd, CALLS.set[0], 64, FIRST_WARM_UP_MS);
+await sample(etcd, CALLS.set[1], 64, FIRST_WARM_UP_MS);
 
 console.log(markdown(["Call", "Unit", "@kv/client", "etcd3"], []));
 for (const callers of options.callers.split(",").map(positiveNumber)) {

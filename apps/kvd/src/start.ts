@@ -17,10 +17,8 @@ import { validate } from "./validate.ts";
  */
 export async function start(config: KvdConfig, logger: RootLogger, onWaiting?: () => void): Promise<Running> {
   const log = logger.child({ pkg: "etcdmain" });
-  if (config.gateway === null && config.isDefaultDataDir) {
-    const message = `no data-dir provided, using default data-dir ./${config.server.dataDir}`;
-    log.warn(message, { code: "default-data-dir" });
-  }
+  if (config.gateway === null && config.isDefaultDataDir)
+    log.notice(`no data-dir provided, using default data-dir ./${config.server.dataDir}`);
   const validated = await validate(config, log);
   const { mode, isInitialized } = validated;
   if (config.gateway !== null) {

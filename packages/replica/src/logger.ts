@@ -4,13 +4,13 @@
 import type { LogFields, Logger } from "@kv/http";
 import type { MemberRecord } from "@kv/raft/replica";
 
-type Level = "debug" | "info" | "warn" | "error";
-
 /**
  * A destination for log output. Each method is called with a constant message and an object of fields, as
  * `console` and winston take them. A pino logger gets the fields first.
  */
-export type ReplicaLogger = Readonly<Record<Level, (message: string, fields?: LogFields) => void>>;
+export type ReplicaLogger = Readonly<
+  Record<"debug" | "info" | "warn" | "error", (message: string, fields?: LogFields) => void>
+>;
 
 /** pino documents this property of its loggers. It would drop fields that follow the message. */
 const PINO = Symbol.for("pino.serializers");
@@ -60,7 +60,7 @@ export class MemberLogger implements Logger {
     return new MemberLogger(this.#destination, { ...this.#fields, ...fields }, this.#names);
   }
 
-  #write(level: Level, message: string, fields: LogFields = {}): void {
+  #write(level: keyof ReplicaLogger, message: string, fields: LogFields = {}): void {
     const named = { ...this.#fields, ...fields };
     for (const field of ID_FIELDS) {
       const name = this.#names.get(named[field]);

@@ -80,17 +80,17 @@ const TABLE = {
   "max-snapshots": member(
     unsigned,
     "5",
-    "number of snapshot files to retain; 0 retains all; if unset, feature level 3 also retains one per WAL file, up to 256 MB",
+    "number of snapshot files to retain; 0 retains all; if unset, feature levels above 0 also retain one per WAL file, up to 256 MB",
   ),
   "max-wals": member(
     unsigned,
     "5",
-    "number of WAL files to retain; 0 retains all; if unset, feature level 3 retains at least 320 MB",
+    "number of WAL files to retain; 0 retains all; if unset, feature levels above 0 retain at least 320 MB",
   ),
   "watch-history-bytes": member(
     unsigned,
     "33554432",
-    "memory for the events from which /kv/watch can resume; if unset, 64 MiB at feature level 3; the memory budget may lower it",
+    "memory for the events from which /kv/watch can resume; if unset, 64 MiB above feature level 0; the memory budget may lower it",
   ),
   "max-txn-ops": member(
     unsigned,

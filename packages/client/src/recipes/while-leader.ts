@@ -29,8 +29,6 @@ export interface WhileLeaderOptions extends Pick<LockOptions, "ttl" | "timeoutMs
   readonly signal?: AbortSignal | undefined;
 }
 
-type Lead = (held: Leadership) => unknown;
-
 /**
  * Joins the election at `directory`, and calls `lead` each time this candidate becomes the leader. `lead` must stop
  * when `held.signal` aborts. Its calls never overlap.
@@ -44,7 +42,7 @@ type Lead = (held: Leadership) => unknown;
 export async function whileLeader(
   client: Client,
   directory: string,
-  lead: Lead,
+  lead: (held: Leadership) => unknown,
   options: WhileLeaderOptions = {},
 ): Promise<void> {
   checkWriteOptions("whileLeader", options, ["value", "ttl", ...REQUEST_OPTIONS]);
@@ -71,7 +69,12 @@ export async function whileLeader(
 }
 
 /** Calls `lead`. Returns true if it has returned as the leader, and false if leadership was lost. */
-async function runTerm(client: Client, held: Lock, lead: Lead, stop?: AbortSignal): Promise<boolean> {
+async function runTerm(
+  client: Client,
+  held: Lock,
+  lead: (held: Leadership) => unknown,
+  stop?: AbortSignal,
+): Promise<boolean> {
   const { key, fencingIndex, check } = held;
   // Reading the lock's signal checks its deadline.
   const term = lazyAbortController(() => void held.signal.aborted);

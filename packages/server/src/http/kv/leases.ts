@@ -100,7 +100,7 @@ export function leaseRoutes(reads: LocalReads): Route<MemberServer>[] {
       method: "POST",
       path: "/kv/leases",
       id: "grantLease",
-      summary: "Grant a lease; requires feature level 3",
+      summary: "Grant a lease; requires feature level 3 or higher",
       feature: "lease",
       access: "caller",
       audit: null,

@@ -48,7 +48,7 @@ export function maintenanceRoutes(): Route<MemberServer>[] {
       responses: () => ({
         200: [
           "application/x-ndjson",
-          "A header line, the snapshot, and a line with their SHA-256. At level 3, it is application/octet-stream.",
+          "A header line, the snapshot, and a line with their SHA-256. From level 3 on, it is application/octet-stream.",
         ],
       }),
       handle: (call, { query }, server) => sendBackup(call, query, server),
@@ -112,7 +112,7 @@ export function maintenanceRoutes(): Route<MemberServer>[] {
       method: "POST",
       path: "/kv/members",
       id: "addLearner",
-      summary: "Add a learner; requires root and feature level 3",
+      summary: "Add a learner; requires root and feature level 3 or higher",
       feature: "members",
       access: "root",
       audit: "changed",
@@ -124,7 +124,7 @@ export function maintenanceRoutes(): Route<MemberServer>[] {
       method: "POST",
       path: "/kv/members/promote",
       id: "promoteLearner",
-      summary: "Make a learner that has caught up a voter; requires root and feature level 3",
+      summary: "Make a learner that has caught up a voter; requires root and feature level 3 or higher",
       feature: "members",
       access: "root",
       audit: "changed",

@@ -46,7 +46,7 @@ const putQuery = z.strictObject({
     .string("expected one value")
     .regex(LEASE_ID, "expected 16 lower-case hex digits")
     .optional()
-    .describe("Attach the key to this lease. Requires feature level 3."),
+    .describe("Attach the key to this lease. Requires feature level 3 or higher."),
 });
 
 /** Matches a request target whose key needs neither decoding nor cleaning. */

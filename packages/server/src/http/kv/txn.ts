@@ -32,7 +32,7 @@ export function txnRoutes(txn: TxnService, leases: LeaseService | null): Route[]
       method: "POST",
       path: "/kv/txn",
       id: "transact",
-      summary: "Check, read and write keys atomically; writes require feature level 3",
+      summary: "Check, read and write keys atomically; writes require feature level 3 or higher",
       feature: "txn",
       access: "caller",
       audit: null,
