@@ -125,8 +125,8 @@ export class Leases {
   async #checkExpired({ id, deadlineMs }: Lease, sinceMs: number): Promise<void> {
     const { world, cluster, clients } = this.#context;
     const outcome = await clients.call(cluster.machine("leader"), { timeoutMs: 1_000 }, async (server) => {
-      // A read through the raft log is applied after the ticks that are not committed yet.
-      await server.do(requestOf("GET", "/1/l", { quorum: true }));
+      // Unlike a read through ReadIndex, an entry is applied after the ticks that are not committed yet.
+      await server.do(requestOf("QGET", "/1/l", { quorum: true }));
       return server.leases.local.get(id, null);
     });
     if (outcome.kind !== "ok" || !this.#replicas.isSteadyLeader(outcome.from, sinceMs)) return;
