@@ -385,3 +385,27 @@ test("stats count successes and failures by operation, in etcd's order", () => {
       '"compareAndSwapFail":1,"compareAndDeleteSuccess":1,"compareAndDeleteFail":0,"expireCount":0,"watchers":1}',
   );
 });
+
+test.each([
+  [0, 0],
+  [0, 1],
+  [1, 0],
+  [2, 2],
+])("is watched until the last of %i watchers and %i listeners has left", (watcherCount, listenerCount) => {
+  const watchers = Array.from({ length: watcherCount }, () =>
+    store.watch("/1/a", { recursive: false, stream: true, since: 0 }),
+  );
+  const listeners = Array.from({ length: listenerCount }, () => () => {});
+  for (const listener of listeners) store.changes.listeners.add(listener);
+
+  for (const watcher of watchers) {
+    expect(store.isWatched).toBe(true);
+    watcher.close();
+  }
+  for (const listener of listeners) {
+    expect(store.isWatched).toBe(true);
+    store.changes.listeners.delete(listener);
+  }
+
+  expect(store.isWatched).toBe(false);
+});

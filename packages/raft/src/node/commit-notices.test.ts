@@ -1,7 +1,9 @@
 import * as fc from "fast-check";
 import { expect, onTestFinished, test } from "vitest";
-import { Cluster, type Member } from "../../test/support/node-cluster.ts";
-import { MessageType } from "../message.ts";
+import { Cluster, ManualClock, type Member } from "../../test/support/node-cluster.ts";
+import { parseNodeId } from "../codec/index.ts";
+import { Message, MessageType } from "../message.ts";
+import { CommitNotices } from "./commit-notices.ts";
 
 const DATA = Uint8Array.of(1);
 
@@ -85,6 +87,18 @@ test("a leader that stops sends the notices that it holds", async () => {
   expect(followers.map(lagOf)).toEqual([0, 0]);
 });
 
+test("a leader that steps down sends the notices that it holds", async () => {
+  const { cluster, leader, lagOf } = await unwatchedCluster();
+  const followers = cluster.followers();
+  const response = new Message(MessageType.HeartbeatResp, leader.id);
+
+  leader.node.step(Object.assign(response, { from: cluster.member("2").id, term: leader.node.term + 1 }));
+  await cluster.settle();
+
+  expect(leader.node.leader).not.toBe(leader.id);
+  expect(followers.map(lagOf)).toEqual([0, 0]);
+});
+
 test("a leader that fails sends no notice, and keeps no timer", async () => {
   const { cluster, leader, write, wait } = await unwatchedCluster();
   leader.machine.apply = () => {
@@ -98,4 +112,73 @@ test("a leader that fails sends no notice, and keeps no timer", async () => {
 
   expect(leader.fatal).toHaveLength(1);
   expect(leader.sent).toEqual([]);
+});
+
+/** The messages after which a follower must learn of each commit immediately. */
+const WITHDRAWALS = {
+  acknowledgement: { type: MessageType.AppResp },
+  // In a rejection, `rejectHint` is a log index, which can equal the offer.
+  rejection: { type: MessageType.AppResp, reject: true, rejectHint: 1 },
+  proposal: { type: MessageType.Prop },
+  read: { type: MessageType.ReadIndex },
+};
+
+test("the leader sends appends in order, and holds the latest for under 2 ms and only during an offer", async () => {
+  const peers = ["2", "3"].map((id) => parseNodeId(id));
+  const action = fc.oneof(
+    { weight: 4, arbitrary: fc.constantFrom("offer", "notice", "wait") },
+    fc.constantFrom("entries", "reset"),
+    fc.constantFrom(...Object.values(WITHDRAWALS)),
+  );
+  const steps = fc.array(fc.tuple(action, fc.constantFrom(...peers)), { minLength: 100, maxLength: 200 });
+  const property = fc.property(steps, (actions) => {
+    const clock = new ManualClock();
+    const models = new Map(peers.map((id) => [id, { hasOffered: false, given: 0, sent: 0, waitedMs: 0 }]));
+    const send = (messages: readonly Message[]): void => {
+      for (const { to, commit } of messages) {
+        expect(commit).toBeGreaterThan(models.get(to)!.sent);
+        Object.assign(models.get(to)!, { sent: commit, waitedMs: 0 });
+      }
+    };
+    const notices = new CommitNotices({ clock, hasReaders: () => false, send });
+
+    for (const [kind, peer] of actions) {
+      const model = models.get(peer)!;
+      if (kind === "wait") {
+        for (const each of models.values()) if (each.sent < each.given) each.waitedMs++;
+        clock.time++;
+        clock.fireTimers();
+      } else if (kind === "reset") {
+        notices.reset();
+        for (const each of models.values()) each.hasOffered = false;
+      } else if (kind === "notice" || kind === "entries") {
+        const append = Object.assign(new Message(MessageType.App, peer), { commit: ++model.given });
+        if (kind === "entries") append.entries = [{ term: 1, index: 1, type: 0, data: DATA }];
+        send(notices.filter([append]));
+        expect(model.sent < model.given).toBe(kind === "notice" && model.hasOffered);
+      } else {
+        model.hasOffered = kind === "offer";
+        const fields = kind === "offer" ? { rejectHint: 1 } : kind;
+        notices.received(Object.assign(new Message(MessageType.AppResp), { from: peer }, fields));
+      }
+
+      const waiting = [...models.values()].filter(({ sent, given }) => sent < given);
+      expect(waiting.filter(({ hasOffered, waitedMs }) => !hasOffered || waitedMs >= 2)).toEqual([]);
+    }
+  });
+  await fc.assert(property, { numRuns: 50, seed: 1 });
+});
+
+test("a follower's offer never replaces the hint of a rejection", () => {
+  const notices = new CommitNotices({ clock: new ManualClock(), hasReaders: () => false, send: () => {} });
+  const responses = Array.from({ length: 300 }, (_, n) =>
+    Object.assign(new Message(MessageType.AppResp), n % 2 === 0 && { reject: true, rejectHint: 7 }),
+  );
+
+  const sent = notices.filter(responses);
+
+  expect(new Set(sent.filter(({ reject }) => reject).map(({ rejectHint }) => rejectHint))).toEqual(
+    new Set([7]),
+  );
+  expect(sent.at(-1)?.rejectHint).toBe(1);
 });
