@@ -197,6 +197,9 @@ export interface BaseServer {
    */
   readBarrier(context?: RequestContext): Promise<void>;
 
+  /** @internal Reports a read without a read barrier, so that a follower keeps learning of commits immediately. */
+  noteStaleRead?(): void;
+
   /**
    * Returns a file's value from the local store by its store path, such as `/2/enabled`. Returns null if the
    * file is missing or not loaded yet; see `readiness`.

@@ -12,6 +12,8 @@ export interface Counts {
   /** Non-recursive reads of a key or directory. */
   reads: number;
   recursiveReads: number;
+  /** Stale reads of the /kv/, v3 and Consul APIs. */
+  staleReads: number;
   watches: number;
   leaderChanges: number;
 }

@@ -333,6 +333,11 @@ export class EtcdServer implements MemberServer, AsyncDisposable {
     return this.#dispatcher.readBarrier(context);
   }
 
+  /** @internal */
+  noteStaleRead(): void {
+    this.#context.counts.staleReads++;
+  }
+
   names(path: string): readonly string[] {
     this.#context.counts.reads++;
     return this.#stack.store.names(path);
@@ -452,6 +457,7 @@ export class EtcdServer implements MemberServer, AsyncDisposable {
     return new RaftStack(config, started, {
       ...this.#context,
       readCount: () => counts.reads + counts.recursiveReads,
+      staleReadCount: () => counts.staleReads,
       abort: (error) => this.#shutdown.abort(error),
       divergence,
       events: {

@@ -36,6 +36,6 @@ export function memberContext(
     rootLogger: deps.logger,
     random: deps.random ?? ((n) => randomInt(n)),
     stats: new Stats(config.name, started.id, deps.clock),
-    counts: { reads: 0, recursiveReads: 0, watches: 0, leaderChanges: 0 },
+    counts: { reads: 0, recursiveReads: 0, staleReads: 0, watches: 0, leaderChanges: 0 },
   };
 }

@@ -37,6 +37,8 @@ export interface RaftStackDeps {
   readonly stats: Stats;
   /** Returns the number of reads that this member has served. */
   readonly readCount: () => number;
+  /** Returns the number of stale reads of the /kv/, v3 and Consul APIs, most of which `readCount` omits. */
+  readonly staleReadCount: () => number;
   /** Keeps out peers whose raft log differs. */
   readonly divergence: DivergenceCheck;
   /** Stops the member with the error of a guard. */

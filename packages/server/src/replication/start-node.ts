@@ -62,7 +62,7 @@ export function startNode(
     },
     hasReaders: () => {
       const before = readCount;
-      readCount = context.readCount();
+      readCount = context.readCount() + context.staleReadCount();
       return readCount !== before || started.store.isWatched || cluster.featureLevel === 0;
     },
     clock,

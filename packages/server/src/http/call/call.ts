@@ -162,7 +162,8 @@ export abstract class Call {
   /** Authorizes a local read, and waits for the read barrier unless `stale` is set. Returns the latest caller. */
   async prepareRead(stale: boolean, check?: Check): Promise<Caller> {
     if (check !== undefined) this.authorize(check);
-    if (!stale) await this.readBarrier();
+    if (stale) this.#deps.server.noteStaleRead?.();
+    else await this.readBarrier();
     return this.caller;
   }
 
