@@ -6,7 +6,10 @@ import { followPermissions, liveness, startLive } from "./live.ts";
 import type { FromStream, ToStream } from "./messages.ts";
 import { clearViews, View } from "./view.ts";
 
-const stream = vi.hoisted(() => ({ send: (_: FromStream): void => undefined, received: [] as ToStream[] }));
+const stream = vi.hoisted((): { send: (message: FromStream) => void; received: ToStream[] } => ({
+  send: () => undefined,
+  received: [],
+}));
 vi.mock("./connection.ts", () => ({
   connect(receive: (message: FromStream) => void) {
     stream.send = receive;

@@ -3,14 +3,21 @@ import { expect, onTestFinished, test } from "vitest";
 import { Cluster, ManualClock, type Member } from "../../test/support/node-cluster.ts";
 import { parseNodeId } from "../codec/index.ts";
 import { Message, MessageType } from "../message.ts";
+import type { Entry } from "../types.ts";
 import { CommitNotices } from "./commit-notices.ts";
 
 const DATA = Uint8Array.of(1);
+const URGENT = Uint8Array.of(2);
 
 /** Returns a cluster whose followers have had no client for `writes` commits. Only a test advances its clock. */
 async function unwatchedCluster(writes = 110) {
   const readers = { arePresent: false };
-  const cluster = new Cluster(3, { hasReaders: () => readers.arePresent });
+  const unsavedRules = {
+    isAllowed: () => true,
+    isThrottled: () => false,
+    needsSave: ({ data }: Entry) => data?.[0] === URGENT[0],
+  };
+  const cluster = new Cluster(3, { hasReaders: () => readers.arePresent, unsavedRules });
   onTestFinished(() => cluster.stop());
   const leader = await cluster.elect();
   const write = async (member: Member = leader): Promise<void> => {
@@ -62,6 +69,17 @@ test("a follower with a client never waits for a timer", async () => {
     }
   });
   await fc.assert(property, { numRuns: 25 });
+});
+
+test("a follower hears at once of an entry that needs a save, whenever it arrives", async () => {
+  for (const writes of [48, 49, 50, 51, 110]) {
+    const { cluster, leader, lagOf } = await unwatchedCluster(writes);
+
+    leader.node.submit(URGENT);
+    await cluster.settle();
+
+    expect(cluster.followers().map(lagOf)).toEqual([0, 0]);
+  }
 });
 
 test("a follower that withdraws its offer after the commit gets the held notice", async () => {
@@ -140,7 +158,7 @@ test("the leader sends appends in order, and holds the latest for under 2 ms and
         Object.assign(models.get(to)!, { sent: commit, waitedMs: 0 });
       }
     };
-    const notices = new CommitNotices({ clock, hasReaders: () => false, send });
+    const notices = new CommitNotices({ clock, isUrgent: () => false, hasReaders: () => false, send });
 
     for (const [kind, peer] of actions) {
       const model = models.get(peer)!;
@@ -170,7 +188,12 @@ test("the leader sends appends in order, and holds the latest for under 2 ms and
 });
 
 test("a follower's offer never replaces the hint of a rejection", () => {
-  const notices = new CommitNotices({ clock: new ManualClock(), hasReaders: () => false, send: () => {} });
+  const notices = new CommitNotices({
+    clock: new ManualClock(),
+    isUrgent: () => false,
+    hasReaders: () => false,
+    send: () => {},
+  });
   const responses = Array.from({ length: 300 }, (_, n) =>
     Object.assign(new Message(MessageType.AppResp), n % 2 === 0 && { reject: true, rejectHint: 7 }),
   );

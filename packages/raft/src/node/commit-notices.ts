@@ -8,7 +8,7 @@
 
 import { IdleTimeout } from "@kv/shared/idle-timeout";
 import { MessageType, type Message } from "../message.ts";
-import type { NodeId } from "../types.ts";
+import type { Entry, NodeId } from "../types.ts";
 import type { Clock } from "./clock.ts";
 
 /** How long the leader holds a notice. A sequential writer sends its next write sooner. */
@@ -24,6 +24,8 @@ export interface CommitNoticesOptions {
   readonly clock: Clock;
   /** See `NodeOptions.hasReaders`. */
   readonly hasReaders: () => boolean;
+  /** Whether an entry affects clients that have yet to arrive, as a new permission does. */
+  readonly isUrgent: (entry: Entry) => boolean;
   readonly send: (messages: readonly Message[]) => void;
 }
 
@@ -55,6 +57,12 @@ export class CommitNotices {
       this.#held.delete(from);
       if (notice) this.#options.send([notice]);
     }
+  }
+
+  /** Call it before a follower appends entries, so that it withdraws its offer for an urgent one. */
+  appending(entries: readonly Entry[]): void {
+    if (this.#unwatchedCount >= UNWATCHED_ACKNOWLEDGEMENTS && entries.some(this.#options.isUrgent))
+      this.#unwatchedCount = 0;
   }
 
   /** Sends the held notices, and forgets the offers. Call it when the leader changes or the node stops. */

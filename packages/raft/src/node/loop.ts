@@ -111,7 +111,12 @@ export class Loop {
     const { raft, clock, tickMs, maxDueTicks, maxUnsavedBytes: maxBytes, unsavedRules: rules } = options;
     this.unsaved = new UnsavedEntries({ raft, appends: this.#appends, maxBytes, rules });
     this.#diskStall = new DiskStallDetector(raft, this.unsaved, options.electionTicks);
-    this.#notices = new CommitNotices({ clock, hasReaders: options.hasReaders, send: this.#transmit });
+    this.#notices = new CommitNotices({
+      clock,
+      hasReaders: options.hasReaders,
+      isUrgent: this.unsaved.needsSave,
+      send: this.#transmit,
+    });
     // The timer only schedules an iteration, so that received messages are stepped before ticks.
     this.#ticker = new Ticker({ clock, tickMs, maxDueCount: maxDueTicks, onDue: () => this.schedule() });
     this.schedule();
@@ -262,6 +267,7 @@ export class Loop {
     }
     reporter.metrics.receivedMessages++;
     if (raft.role === Role.Leader) this.#notices.received(message);
+    else if (message.type === MessageType.App) this.#notices.appending(message.entries);
     const outcome = raft.step(message);
     if (spool !== undefined && raft.unstableSnapshot === message.snapshot) spool.claim();
     else spool?.discard();

@@ -64,13 +64,17 @@ export class UnsavedEntries {
     return this.#through > 0 && !this.isSaved(this.#through);
   }
 
+  /** Whether an entry changes the membership, or state that the application treats with the same care. */
+  readonly needsSave = (entry: Entry): boolean =>
+    entry.type !== EntryType.Normal || this.#options.rules?.needsSave(entry) === true;
+
   /** Lets raft hand out the committed entries that need not wait for the disk. Call it before each Ready. */
   release(): void {
-    const { raft, rules } = this.#options;
+    const { raft } = this.#options;
     const first = Math.max(raft.savedIndex, this.#through) + 1;
     if (raft.commit < first || !this.hasCapacity) return;
     for (const entry of raft.entries(first, raft.commit + 1)) {
-      if (entry.type !== EntryType.Normal || rules?.needsSave(entry) === true) {
+      if (this.needsSave(entry)) {
         this.#barrier = entry.index;
         break;
       }
