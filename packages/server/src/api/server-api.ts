@@ -197,9 +197,6 @@ export interface BaseServer {
    */
   readBarrier(context?: RequestContext): Promise<void>;
 
-  /** @internal Reports a read without a read barrier, so that a follower keeps learning of commits immediately. */
-  noteStaleRead?(): void;
-
   /**
    * Returns a file's value from the local store by its store path, such as `/2/enabled`. Returns null if the
    * file is missing or not loaded yet; see `readiness`.
@@ -261,6 +258,8 @@ export interface MemberServer extends BaseServer {
   readonly hasV3Api: boolean;
   /** @internal The position of the session table, sent as `X-Kv-Write`. Null if the cluster accepts no write IDs. */
   readonly writePosition: number | null;
+  /** @internal Reports a read without a read barrier, so that a follower keeps learning of commits immediately. */
+  noteStaleRead(): void;
   /** The version of the program that runs this member, such as kvd's own. */
   readonly programVersion: string | undefined;
   readonly leases: LeaseService;

@@ -162,8 +162,9 @@ export abstract class Call {
   /** Authorizes a local read, and waits for the read barrier unless `stale` is set. Returns the latest caller. */
   async prepareRead(stale: boolean, check?: Check): Promise<Caller> {
     if (check !== undefined) this.authorize(check);
-    if (stale) this.#deps.server.noteStaleRead?.();
-    else await this.readBarrier();
+    const { server } = this.#deps;
+    if (!stale) await this.readBarrier();
+    else if (server.mode !== "gateway") server.noteStaleRead();
     return this.caller;
   }
 

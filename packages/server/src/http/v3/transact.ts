@@ -67,7 +67,7 @@ async function attempt(call: V3Call, txn: FlatTxn, deps: V3Deps): Promise<FlatTx
       throw leaseFailureOf(error, call, leases, deps);
     }
   }
-  if (isStale) deps.server.noteStaleRead?.();
+  if (isStale) deps.server.noteStaleRead();
   else await call.readBarrier();
   return deps.v3.read(txn, call.request, call.pace);
 }
