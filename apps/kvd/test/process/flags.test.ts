@@ -338,7 +338,7 @@ test("--help prints the flags to stdout and logs nothing", async () => {
   ]) {
     expect(output).toContain(`  ${name}`);
   }
-  expect(output).toMatch(/^kvd --data-dir /);
+  expect(output).toMatch(/^kvd\n {2}starts a single member /);
   expect(output.trimEnd().split("\n").at(-1)).toMatch(/^Accepted and ignored: .* --force, /);
   expect(output).not.toContain("--enable-pprof");
   expect(log).toBe("");
