@@ -16,4 +16,4 @@ allowBuilds:
 catalog:
   "@node-rs/bcrypt": 2.0.0
   undici: 8.14.1
-  zod: 4.7.3
+  zod: 4.7.4
