@@ -32,6 +32,19 @@ test.each([
   expect(flushes).toEqual(delaysMs);
 });
 
+test("a save counts once for each of its entries", async () => {
+  const property = fc.property(fc.array(fc.integer({ min: 1, max: 64 }), { maxLength: 6 }), (counts) => {
+    const commits = new DeferredCommits(clock);
+    const entry = { type: "normal", term: 1, index: 1, data: new Uint8Array() } as const;
+    for (const length of counts)
+      commits.prepare({ ...COMMIT, entries: Array.from({ length }, () => entry), mustSync: true });
+
+    const entryCount = counts.reduce((sum, count) => sum + count, 0);
+    expect(commits.prepare(COMMIT).flushLater !== undefined).toBe(entryCount >= 100);
+  });
+  await fc.assert(property);
+});
+
 test("a deferred save is flushed after 10 ms, unless a write has included it by then", async () => {
   const duration = fc.integer({ min: 0, max: 25 });
   const property = fc.property(fc.array(fc.record({ waitMs: duration, gapMs: duration })), (saves) => {

@@ -13,7 +13,10 @@ const DEFER_MS = 10;
 /** A longer gap between saves ends a busy period. */
 const PAUSE_MS = 100;
 
-/** The number of saves without such a gap that makes a member busy. After a short burst, deferring would gain little. */
+/**
+ * The number of saves without such a gap that makes a member busy. After a short burst, deferring would gain little. A
+ * save counts once for each entry, because a member with many writers or watchers has few saves per second.
+ */
 const BUSY_AFTER = 100;
 
 /** Decides which saves the WAL may defer. */
@@ -33,9 +36,11 @@ export class DeferredCommits {
   /** Registers a save, and returns the batch to pass to the storage. */
   prepare(batch: SaveBatch): SaveBatch & SaveOptions {
     const nowMs = this.#clock.now();
-    this.#busyCount = nowMs - this.#lastSaveMs <= PAUSE_MS ? this.#busyCount + 1 : 0;
+    if (nowMs - this.#lastSaveMs > PAUSE_MS) this.#busyCount = 0;
+    const isBusy = this.#busyCount >= BUSY_AFTER;
+    this.#busyCount += Math.max(1, batch.entries.length);
     this.#lastSaveMs = nowMs;
-    if (batch.mustSync || this.#busyCount < BUSY_AFTER) return batch;
+    if (batch.mustSync || !isBusy) return batch;
     const { hardState, entries, snapshot } = batch;
     return { hardState, entries, snapshot, mustSync: false, flushLater: this.#flushLater };
   }
