@@ -104,11 +104,11 @@ function fill(template, packages) {
   });
 }
 
-/** Creates a project that depends on the named packages, resolving all of kv's packages to their tarballs. */
-function createProject(directory, names, tarballs) {
+/** Creates a project that depends on the named packages and on `others`, resolving kv's packages to their tarballs. */
+function createProject(directory, names, tarballs, others = {}) {
   mkdirSync(directory);
   const urls = Object.fromEntries(Object.entries(tarballs).map(([name, file]) => [name, `file:${file}`]));
-  const dependencies = Object.fromEntries(names.map((name) => [name, urls[name]]));
+  const dependencies = { ...Object.fromEntries(names.map((name) => [name, urls[name]])), ...others };
   const manifest = { type: "module", private: true, dependencies };
   writeFileSync(join(directory, "package.json"), JSON.stringify(manifest, null, 2));
   writeFileSync(
@@ -175,7 +175,9 @@ try {
   }
 
   const project = join(directory, "project");
-  createProject(project, Object.keys(tarballs), tarballs);
+  // The installation page tells users of pnpm to add zod for the examples.
+  const { zod } = JSON.parse(readFileSync(join(ROOT, "package.json"), "utf8")).dependencies;
+  createProject(project, Object.keys(tarballs), tarballs, { zod });
   const templates = readdirSync(join(import.meta.dirname, "consumer"));
   for (const file of templates) {
     const template = readFileSync(join(import.meta.dirname, "consumer", file), "utf8");

@@ -364,7 +364,10 @@ describe.skipIf(!hasEtcd)("migration from etcd's v2 API", () => {
 
     const gateway = await newGateway(etcd);
     const url = gateway.clientUrl;
-    expect(await exported(url)).toBe(await exported(old));
+    // etcd lists no hidden key, so only the gateway's export has these lines.
+    const hidden = '{"key":"/app/_hidden","dir":true}\n{"key":"/app/_hidden/key","value":"secret"}\n';
+    expect((await exported(url)).replace(hidden, "")).toBe(await exported(old));
+    expect(await exported(url)).toContain(hidden);
     expect((await get(url, "/app/_hidden/key")).value).toBe("secret");
     expect(await kvctl(url, "role", "list")).toContain("reader");
     // A watch that resumes from an index of the old server must not hang.
