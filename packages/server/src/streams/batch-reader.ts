@@ -2,6 +2,7 @@
 // batch, and all streams share the JSON of an event.
 
 import { CACHE_SIZES } from "@kv/http/internal/memory";
+import { sharedChunk } from "@kv/http/internal/runtime";
 import type { ChangeLog, StoreEvent } from "@kv/store";
 import { namesAround, namesOfPath, UNINDEXED_EVENTS, valueLengthOf } from "@kv/store/internal";
 import { CHUNK_UNITS } from "./chunks.ts";
@@ -131,7 +132,7 @@ export class BatchReader {
 
   #batch(through: number, text: string, largeGroup: readonly StoreEvent[]): Batch {
     this.work += text.length >> 3;
-    return { through, bytes: Buffer.from(text), largeGroup, isGap: false };
+    return { through, bytes: sharedChunk(text), largeGroup, isGap: false };
   }
 
   readonly #eventJson = (event: StoreEvent): string => {

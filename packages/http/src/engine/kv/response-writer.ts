@@ -4,6 +4,7 @@
 import { STATUS_CODES } from "node:http";
 import type { HttpHeaders, HttpResponse } from "@kv/rafthttp/http";
 import { assert } from "@kv/shared/assert";
+import { framingOfShared } from "../../runtime/shared-chunk.ts";
 import { chunkBytesOf } from "../../runtime/split-chunk.ts";
 import { httpDate } from "../http-date.ts";
 import { LENGTH_MAX_BYTES, CHUNK_SIZE_BYTES } from "../limits.ts";
@@ -155,6 +156,11 @@ export async function writeStream(
 /** Writes a chunk, or a piece of one that lacks `missingBytes`. Returns the bytes that it still lacks. */
 function writePiece(output: Output, piece: Uint8Array, missingBytes: number): number {
   if (piece.length === 0) return missingBytes;
+  const framed = missingBytes === 0 ? framingOfShared(piece) : undefined;
+  if (framed !== undefined) {
+    output.writeBytes(framed);
+    return 0;
+  }
   const head = missingBytes > 0 ? "" : `${chunkBytesOf(piece).toString(16)}\r\n`;
   const leftBytes = (missingBytes || chunkBytesOf(piece)) - piece.length;
   assert(leftBytes >= 0, "the pieces of a chunk add up to its size");

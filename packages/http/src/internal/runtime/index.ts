@@ -20,4 +20,5 @@ export { decodeInvalidUtf8 } from "../../runtime/invalid-utf8.ts";
 export { OverloadedError, REJECTION_HEADER } from "../../runtime/rejection.ts";
 export { residentMemoryBytes } from "../../runtime/resident-memory.ts";
 export { scheduler } from "../../runtime/scheduler.ts";
+export { sharedChunk } from "../../runtime/shared-chunk.ts";
 export { chunkBytesOf, startChunk } from "../../runtime/split-chunk.ts";

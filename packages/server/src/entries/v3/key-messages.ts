@@ -19,6 +19,7 @@ import {
   type ResponseOp,
 } from "@kv/store/internal";
 import { FIELD_WEIGHT, leaseNumberOf, message, REPEATED, type Schema } from "./schema.ts";
+import type { Writer } from "./wire.ts";
 
 /** Within a transaction's response, a header has only the revision. */
 export interface ResponseHeader {
@@ -30,13 +31,14 @@ export interface ResponseHeader {
 
 const RESPONSE_HEADER: Schema<ResponseHeader> = message(
   { clusterId: [1, "unsigned"], memberId: [2, "unsigned"], revision: [3, "int"], raftTerm: [4, "int"] },
-  {
-    write(writer, { clusterId = 0n, memberId = 0n, revision = 0, raftTerm = 0 }) {
-      writer.number(1, clusterId).number(2, memberId).number(3, revision).number(4, raftTerm);
-    },
-    weigh: () => 4 * FIELD_WEIGHT,
-  },
+  { write: writeHeader, weigh: () => 4 * FIELD_WEIGHT },
 );
+
+/** Encodes the fields of a header. */
+export function writeHeader(writer: Writer, header: Partial<ResponseHeader>): void {
+  const { clusterId = 0n, memberId = 0n, revision = 0, raftTerm = 0 } = header;
+  writer.number(1, clusterId).number(2, memberId).number(3, revision).number(4, raftTerm);
+}
 
 export const KEY_VALUE: Schema<KeyValue> = message(
   {

@@ -51,7 +51,7 @@ export interface Schema<T extends object = object> {
 }
 
 /**
- * Code for a frequent message, in place of the generic code, whose property accesses V8 cannot optimize. codecs.test.ts
+ * Code for a frequent message, in place of the generic code, whose property accesses V8 cannot optimize. shortcuts.test.ts
  * checks that both give the same results.
  */
 export interface Shortcuts<T> {

@@ -13,6 +13,7 @@ import { isLarge, leaseIdOf, message, type Field, type Schema } from "./schema.t
 import { V3_KIND } from "./v3-kind.ts";
 import { DEFAULT_LIMITS } from "./v3-limits.ts";
 import { isVerbatim, newV3Request } from "./v3-request.ts";
+import { WATCH_HEAD } from "./watch-messages.ts";
 
 const bytes = fc
   .oneof(
@@ -26,13 +27,15 @@ const lease = fc.oneof(fc.constant(0n), fc.bigInt({ min: -(2n ** 63n), max: 2n *
 const SCALARS: Partial<Record<Field["type"], fc.Arbitrary<unknown>>> = {
   int: fc.oneof(fc.nat(2), fc.maxSafeNat()),
   unsigned: fc.bigInt({ min: 0n, max: 2n ** 64n - 1n }),
+  long: fc.bigInt({ min: -(2n ** 63n), max: 2n ** 63n - 1n }),
+  string: fc.string(),
   bool: fc.boolean(),
   bytes: bytes.map(textOfBytes),
   value: bytes.map(valueOfBytes),
   lease,
 };
 
-const schemas = new Set<Schema>([TXN_REQUEST, TXN_RESPONSE, ENTRY_TXN]);
+const schemas = new Set<Schema>([TXN_REQUEST, TXN_RESPONSE, ENTRY_TXN, WATCH_HEAD]);
 for (const { fields } of schemas)
   for (const field of fields) if (field.type === "message") schemas.add(field.schema());
 

@@ -1,7 +1,7 @@
 // The messages of etcd's Watch service. Field numbers are those of etcd 3.5's rpc.proto and kv.proto.
 
 import type { KeyRange, KeyValue } from "@kv/store/internal";
-import { HEADER, KEY_VALUE, type WithHeader } from "./key-messages.ts";
+import { HEADER, KEY_VALUE, writeHeader, type WithHeader } from "./key-messages.ts";
 import { message, REPEATED, type Schema } from "./schema.ts";
 
 export const WatchFilterType = { NOPUT: 0, NODELETE: 1 } as const;
@@ -31,13 +31,17 @@ export interface WatchEvent {
   readonly prevKv: KeyValue | undefined;
 }
 
-export interface WatchResponse extends WithHeader {
+/** A response without its events. */
+export interface WatchHead extends WithHeader {
   readonly watchId: bigint;
   readonly created: boolean;
   readonly canceled: boolean;
   readonly compactRevision: number;
   readonly cancelReason: string;
   readonly fragment: boolean;
+}
+
+export interface WatchResponse extends WatchHead {
   readonly events: readonly WatchEvent[];
 }
 
@@ -66,7 +70,7 @@ export const WATCH_EVENT: Schema<WatchEvent> = message({
   prevKv: [3, () => KEY_VALUE],
 });
 
-export const WATCH_RESPONSE: Schema<WatchResponse> = message({
+const HEAD_FIELDS = {
   ...HEADER,
   watchId: [2, "long"],
   created: [3, "bool"],
@@ -74,5 +78,29 @@ export const WATCH_RESPONSE: Schema<WatchResponse> = message({
   compactRevision: [5, "int"],
   cancelReason: [6, "string"],
   fragment: [7, "bool"],
+} as const;
+
+export const WATCH_HEAD: Schema<WatchHead> = message(HEAD_FIELDS, {
+  write(
+    writer,
+    { header, watchId = 0n, created, canceled, compactRevision = 0, cancelReason = "", fragment },
+  ) {
+    if (header !== undefined) {
+      const start = writer.startMessage(1);
+      writeHeader(writer, header);
+      writer.endMessage(start);
+    }
+    writer
+      .number(2, watchId)
+      .flag(3, created === true)
+      .flag(4, canceled === true)
+      .number(5, compactRevision);
+    if (cancelReason !== "") writer.byteString(6, cancelReason);
+    writer.flag(7, fragment === true);
+  },
+});
+
+export const WATCH_RESPONSE: Schema<WatchResponse> = message({
+  ...HEAD_FIELDS,
   events: [11, () => WATCH_EVENT, REPEATED],
 });

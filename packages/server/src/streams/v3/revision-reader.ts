@@ -75,6 +75,16 @@ export class RevisionReader {
    */
   read(bounds: Bounds, from: number, last: number): Batch {
     if (this.#cachedUnits > CACHE_MAX_UNITS) this.#clear();
+    // Most watches of a write want just the revision that the first of them has loaded.
+    const cached = from === last ? this.#revisions.get(from) : undefined;
+    if (
+      cached?.through === last &&
+      cached.changes.length === 1 &&
+      includes(bounds, cached.changes[0]!.kv.key)
+    ) {
+      this.work += 2 * SCAN_WORK;
+      return cached;
+    }
     const query = last - from < UNINDEXED_EVENTS ? null : { names: namesTouching(bounds) };
     let [through, end] = [from - 1, query === null ? last : from - 1];
     const changes: KeyChange[] = [];

@@ -5,9 +5,10 @@ import { jsonOf } from "../../entries/v3/json-codec.ts";
 import { encodeFrame } from "../../entries/v3/protobuf.ts";
 import {
   WATCH_EVENT,
+  WATCH_HEAD,
   WATCH_RESPONSE,
   type WatchEvent,
-  type WatchResponse,
+  type WatchHead,
 } from "../../entries/v3/watch-messages.ts";
 import { FRAME_HEADER_BYTES } from "../../entries/v3/wire.ts";
 
@@ -17,7 +18,7 @@ export interface WatchCodec {
   /** Whether each response must be one HTTP chunk, because clients parse chunks. A head then has the size of its chunk. */
   readonly isChunked: boolean;
   /** `eventBytes` is the size of the events that follow. With 0, the result is a whole response. */
-  head(response: Partial<WatchResponse>, eventBytes: number): Uint8Array;
+  head(response: Partial<WatchHead>, eventBytes: number): Uint8Array;
   event(event: WatchEvent): Uint8Array;
   readonly tail: Uint8Array;
 }
@@ -26,7 +27,7 @@ export const GRPC_WATCH_CODEC: WatchCodec = {
   separatorBytes: 0,
   isChunked: false,
   head(response, eventBytes) {
-    const frame = encodeFrame(WATCH_RESPONSE, response);
+    const frame = encodeFrame(WATCH_HEAD, response);
     frame.writeUInt32BE(frame.length - FRAME_HEADER_BYTES + eventBytes, 1);
     return frame;
   },
@@ -38,7 +39,7 @@ export const JSON_WATCH_CODEC: WatchCodec = {
   separatorBytes: 1,
   isChunked: true,
   head(response, eventBytes) {
-    const text = `{"result":${jsonOf(WATCH_RESPONSE, response)}`;
+    const text = `{"result":${jsonOf(WATCH_HEAD, response)}`;
     if (eventBytes === 0) return Buffer.from(`${text}}\n`);
     const head = Buffer.from(`${text.slice(0, -1)},"events":[`);
     return startChunk(head, head.length + eventBytes - this.separatorBytes + this.tail.length);

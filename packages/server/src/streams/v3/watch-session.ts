@@ -7,7 +7,7 @@ import type { KeyChange, KeyRange } from "@kv/store/internal";
 import type { LocalState } from "../../api/local-state.ts";
 import type { ResponseHeader } from "../../entries/v3/key-messages.ts";
 import { DEFAULT_LIMITS } from "../../entries/v3/v3-limits.ts";
-import type { WatchCreateRequest, WatchRequest, WatchResponse } from "../../entries/v3/watch-messages.ts";
+import type { WatchCreateRequest, WatchHead, WatchRequest } from "../../entries/v3/watch-messages.ts";
 import type { StreamMetrics } from "../metrics.ts";
 import { PROGRESS_INTERVAL_MS } from "../watch-stream.ts";
 import type { RangeFeeds } from "./range-feeds.ts";
@@ -247,7 +247,7 @@ export class WatchSession {
     return this.#head(this.#index, { watchId: watch.id, created: true });
   }
 
-  #cancel(watch: Watch, revision: number, fields: Partial<WatchResponse>): Uint8Array {
+  #cancel(watch: Watch, revision: number, fields: Partial<WatchHead>): Uint8Array {
     this.#remove(watch);
     return this.#head(revision, { ...fields, watchId: watch.id, canceled: true });
   }
@@ -452,7 +452,7 @@ export class WatchSession {
     this.#endResponse();
   }
 
-  #head(revision: number, fields: Partial<WatchResponse>, eventBytes: number = 0): Uint8Array {
+  #head(revision: number, fields: Partial<WatchHead>, eventBytes: number = 0): Uint8Array {
     this.#context.reader.work += 3 * ITEM_WORK;
     return this.#options.codec.head({ header: this.#options.header(revision), ...fields }, eventBytes);
   }
