@@ -3,11 +3,12 @@
 
 import { once } from "node:events";
 import { existsSync, globSync, mkdtempSync, rmSync, statSync, writeFileSync } from "node:fs";
+import { access } from "node:fs/promises";
 import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { ConnectionLimit, StartError } from "@kv/server";
-import { afterAll, expect, test } from "vitest";
+import { afterAll, expect, onTestFinished, test, vi } from "vitest";
 import { makeCa, makeCertificate, writeCrl } from "../../../../testing/harness/certificates.ts";
 import { seededRandom } from "../../../../testing/harness/covering-rows.ts";
 import { freePort } from "../../../../testing/support/free-port.mjs";
@@ -21,6 +22,12 @@ import { checkListenUrls } from "../../src/http/listen-addresses.ts";
 import { Listeners } from "../../src/http/listeners.ts";
 import { createLogger } from "../../src/log/logger.ts";
 import { start } from "../../src/start.ts";
+
+// Root passes every permission check, so a test has to inject the failure.
+vi.mock(import("node:fs/promises"), async (importOriginal) => {
+  const original = await importOriginal();
+  return { ...original, access: vi.fn<typeof access>(original.access) };
+});
 
 const FIXTURES = join(import.meta.dirname, "../../../../packages/server/fixtures");
 const dir = mkdtempSync(join(tmpdir(), "kvd-check-"));
@@ -79,22 +86,14 @@ test.for<[fixture: string, flags: string[], expected: string]>([
   ["1.5.0/level-3/data", OPEN_TLS, "ok"],
   ["1.5.0/data", [EXISTING], "ok"],
   ["", [EXISTING], "join-no-peers-listed"],
+  ["", ["--name=other"], "name-not-in-initial-cluster"],
 ])("with the data of %j and %j, the check and the start give %s", async ([fixture, flags, expected]) => {
   const root = mkdtempSync(join(dir, "recorded-"));
   if (fixture !== "") unpackArchive(join(FIXTURES, `${fixture}.tar.gz`), root);
   const dataDir = existsSync(join(root, "a")) ? join(root, "a") : root;
   // A member that has joined a cluster after its takeover lacks this file.
   rmSync(join(dataDir, "member/replace-etcd3"), { force: true });
-  const config = configOf([
-    `--data-dir=${dataDir}`,
-    // A start that fails leaves its ports to the process's exit.
-    "--listen-peer-urls=http://127.0.0.1:0",
-    "--listen-client-urls=http://127.0.0.1:0",
-    `--advertise-client-urls=http://127.0.0.1:${PORTS[1]}`,
-    `--initial-advertise-peer-urls=http://127.0.0.1:${PORTS[0]}`,
-    `--initial-cluster=default=http://127.0.0.1:${PORTS[0]}`,
-    ...flags,
-  ]);
+  const config = memberConfigOf(dataDir, flags);
   const files = (): unknown => globSync(`${root}/**`).map((path) => [path, statSync(path).mtimeMs]);
   const before = files();
 
@@ -109,11 +108,45 @@ test.for<[fixture: string, flags: string[], expected: string]>([
   expect([checked.split(" ").at(-1), started]).toEqual([expected, checked]);
 });
 
+test.for<[removed: string, expected: string, warnings: string[]]>([
+  ["member/wal", "wal-lost", []],
+  ["member/{wal,snap/*}", "ok", ["wal-missing"]],
+  ["member", "ok", []],
+])("without %s, the check and the start give %s and warn of %j", async ([removed, expected, warnings]) => {
+  const dataDir = mkdtempSync(join(dir, "incomplete-"));
+  unpackArchive(join(FIXTURES, "1.5.0/level-3/data.tar.gz"), dataDir);
+  for (const path of globSync(removed, { cwd: dataDir })) rmSync(join(dataDir, path), { recursive: true });
+  const config = memberConfigOf(dataDir, []);
+  const codes: string[] = [];
+  const recorder = createLogger(
+    { format: "etcd", level: "warn", packageLevels: new Map() },
+    { write: (line) => void codes.push(...(line.match(/(?<=code=)wal-[a-z-]+/) ?? [])) },
+  );
+
+  const checked = await outcomeOf(() => checkConfig(config, recorder));
+  const checkWarnings = codes.splice(0);
+  const started = await outcomeOf(async () => (await start(config, recorder)).close());
+
+  expect([checked.split(" ").at(-1), checkWarnings]).toEqual([expected, warnings]);
+  expect([started, codes]).toEqual([checked, warnings]);
+});
+
+test("the check rejects a data directory that its user cannot write", async () => {
+  const config = memberConfigOf(mkdtempSync(join(dir, "read-only-")), []);
+  const denied = Object.assign(new Error("denied"), { code: "EACCES", errno: -13, syscall: "access" });
+  vi.mocked(access).mockRejectedValueOnce(denied);
+  onTestFinished(() => void vi.mocked(access).mockReset());
+
+  expect(await outcomeOf(() => checkConfig(config, logger))).toBe("E_DATA_DIR: data-dir-inaccessible");
+});
+
 test.for<[flags: string[], expected: string]>([
   [["--discovery=nonsense"], "discovery-url-invalid"],
   [["--discovery=http://127.0.0.1:1/x", "--discovery-proxy=ftp://127.0.0.1"], "discovery-proxy-invalid"],
   [["--discovery=http://127.0.0.1:1/x", EXISTING], "discovery-with-existing-cluster"],
   [["--discovery=http://127.0.0.1:1/x", "--discovery-proxy=127.0.0.1:1"], "ok"],
+  // The members come from DNS, which the check does not query.
+  [["--discovery-srv=kv.invalid", EXISTING], "ok"],
 ])("the check of %j gives %s", async ([flags, expected]) => {
   const config = configOf([`--data-dir=${join(dir, "data")}`, ...flags]);
 
@@ -187,6 +220,19 @@ function randomFlags(seed: number): readonly string[] {
     ...etcd3(0.15, `--tls-max-version=${pick(["TLS1.2", "TLS1.3"])}`),
     ...etcd3(0.15, `--cipher-suites=TLS_${pick(["AES_128", "ECDHE_RSA_WITH_AES_128", "X"])}_GCM_SHA256`),
   ];
+}
+
+function memberConfigOf(dataDir: string, flags: readonly string[]): KvdConfig {
+  return configOf([
+    `--data-dir=${dataDir}`,
+    // A start that fails leaves its ports to the process's exit.
+    "--listen-peer-urls=http://127.0.0.1:0",
+    "--listen-client-urls=http://127.0.0.1:0",
+    `--advertise-client-urls=http://127.0.0.1:${PORTS[1]}`,
+    `--initial-advertise-peer-urls=http://127.0.0.1:${PORTS[0]}`,
+    `--initial-cluster=default=http://127.0.0.1:${PORTS[0]}`,
+    ...flags,
+  ]);
 }
 
 function configOf(args: readonly string[]): KvdConfig {
