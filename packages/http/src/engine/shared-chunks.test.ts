@@ -6,6 +6,7 @@ import { expect, onTestFinished, test } from "vitest";
 import { openWithServer } from "../../test/support/memory-connection.ts";
 import { silentLogger } from "../../test/support/silent-logger.ts";
 import { sharedChunk } from "../runtime/shared-chunk.ts";
+import { startChunk } from "../runtime/split-chunk.ts";
 import { listenKv } from "./kv/kv.ts";
 
 test.each(["1.0", "1.1"])("an HTTP/%s client cannot tell shared chunks from others", async (version) => {
@@ -34,10 +35,12 @@ test.each(["1.0", "1.1"])("an HTTP/%s client cannot tell shared chunks from othe
     .map(([part, count]) => part.repeat(count));
 
   await fc.assert(
-    fc.asyncProperty(fc.array(text, { maxLength: 4 }), async (texts) => {
-      const plain = await bodyOf(texts.map((part) => Buffer.from(part)));
+    fc.property(fc.array(text, { maxLength: 4 }), fc.nat(4), async (texts, joinedCount) => {
+      // The first texts are the remaining pieces of a split chunk, and must not bring their own framing.
+      const start = startChunk(Buffer.from("["), 1 + Buffer.byteLength(texts.slice(0, joinedCount).join("")));
+      const plain = await bodyOf([start, ...texts.map((part) => Buffer.from(part))]);
 
-      expect((await bodyOf(texts.map((part) => sharedChunk(part)))).equals(plain)).toBe(true);
+      expect((await bodyOf([start, ...texts.map((part) => sharedChunk(part))])).equals(plain)).toBe(true);
       expect(texts.every((part) => plain.includes(part))).toBe(true);
     }),
   );

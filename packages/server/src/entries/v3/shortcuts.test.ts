@@ -49,17 +49,22 @@ function generic({ fields }: Schema): Schema {
   );
 }
 
+/** Generates the scalar fields of a message, and its header. */
+function fieldsOf({ fields }: Schema): fc.Arbitrary<object> {
+  const arbitraries = fields.flatMap((field) => {
+    const isHeader = field.type === "message" && field.name === "header";
+    const arbitrary = isHeader ? fieldsOf(field.schema()) : SCALARS[field.type];
+    return arbitrary === undefined ? [] : [[field.name, arbitrary] as const];
+  });
+  return fc.record(Object.fromEntries(arbitraries), { requiredKeys: [] });
+}
+
 test.each([...schemas].map((schema) => [schema.fields.map(({ name }) => name).join(), schema] as const))(
   "the shortcuts of %s agree with the generic code",
   async (_name, schema) => {
-    const scalars = schema.fields.filter(({ type }) => type in SCALARS);
-    const value = fc.record(Object.fromEntries(scalars.map(({ name, type }) => [name, SCALARS[type]!])), {
-      requiredKeys: [],
-    });
-
     expect(schema.empty()).toStrictEqual(generic(schema).empty());
     await fc.assert(
-      fc.property(value, (fields) =>
+      fc.property(fieldsOf(schema), (fields) =>
         encodeFrame(schema, fields).equals(encodeFrame(generic(schema), fields)),
       ),
     );
