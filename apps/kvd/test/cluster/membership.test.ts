@@ -30,6 +30,15 @@ async function storeTerm({ dataDir }: Member, term: number): Promise<void> {
   await wal.save({ ...hardState, term }, [], true);
 }
 
+/** Appends an uncommitted copy of the entry that contains `text` to a stopped member's WAL. */
+async function repeatEntry({ dataDir }: Member, text: string): Promise<void> {
+  const at = { index: 0, term: 0 };
+  await using wal = await Wal.open(`${dataDir}/member/wal`, { fileSystem: nodeFileSystem, at });
+  const { hardState, entries } = await wal.readAll();
+  const entry = entries.findLast(({ data }) => data !== null && Buffer.from(data).includes(text))!;
+  await wal.save(hardState, [{ ...entry, term: hardState.term, index: entries.at(-1)!.index + 1 }], true);
+}
+
 test("an added member receives the existing data and accepts writes", async () => {
   await using first = await startSingle();
   await put(first.clientUrl, "/before", "1");
@@ -45,6 +54,25 @@ test("an added member receives the existing data and accepts writes", async () =
   );
   const { members } = await getJson<Members>(`${first.clientUrl}/v2/members`);
   expect(members.map(({ name }) => name).toSorted()).toStrictEqual(["second", "single"]);
+});
+
+test("an added member joins a restarted member whose last account change needs its vote", async () => {
+  await using first = await startSingle(FAST_ELECTION);
+  await using second = await newMember("second");
+  const role = await fetch(`${first.clientUrl}/v2/auth/roles/undecided`, {
+    method: "PUT",
+    body: JSON.stringify({ role: "undecided" }),
+  });
+  expect(role.status).toBe(201);
+  await postJson(`${first.clientUrl}/v2/members`, { peerURLs: [second.peerUrl] });
+  await first.process.kill("SIGTERM");
+  await repeatEntry(first, "undecided");
+
+  first.spawn(FAST_ELECTION);
+  await until("the peer port", () => getJson(`${first.peerUrl}/kv/status`));
+  await second.start([...initialCluster([first, second]), "--initial-cluster-state", "existing"]);
+
+  expect((await until("a write", () => put(second.clientUrl, "/joined", "1"))).value).toBe("1");
 });
 
 test("a removed member exits with status 0, and does so again when restarted", async () => {

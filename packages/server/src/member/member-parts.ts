@@ -50,6 +50,7 @@ export function createReadiness({ config, started, clock }: MemberContext, stack
     // All founders are present, so a slow first election is no reason to serve an empty store at level 0.
     leaderlessTimeoutMs: waitsForFounders(config, started) ? requestTimeoutMs(config) : 2 * config.electionMs,
     hasLeader: () => stack.leadership.leader !== NONE,
+    hasOwnMembers: () => stack.hasOwnMembers,
     hasOwnState: () => stack.hasOwnState,
     isSuspended: () => stack.firstContact?.isWaiting === true,
   });
@@ -91,7 +92,7 @@ export function createPeerHandler(
   return peerHandler(local, stack.raftHandler, {
     // The initial members of a new cluster query each other before there is a leader, and all have the same
     // member list, so they need not wait for readiness.
-    readiness: started.peers === null ? local.readiness : null,
+    readiness: started.peers === null ? local.readiness.forPeers() : null,
     status: () => ({
       ...memberStatus(local, clock.unixMs()),
       memoryBudgetBytes: stack.memory.budget.advertisedBytes,

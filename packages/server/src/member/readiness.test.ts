@@ -4,13 +4,19 @@ import { StartReadiness } from "./readiness.ts";
 
 const never = new AbortController().signal;
 
-function starting(state: { hasLeader: boolean; hasOwnState: boolean; isSuspended?: boolean }) {
+function starting(state: {
+  hasLeader: boolean;
+  hasOwnState: boolean;
+  hasOwnMembers?: boolean;
+  isSuspended?: boolean;
+}) {
   const clock = new ManualClock();
   const readiness = new StartReadiness({
     clock,
     timeoutMs: 7_000,
     leaderlessTimeoutMs: 2_000,
     hasLeader: () => state.hasLeader,
+    hasOwnMembers: () => state.hasOwnMembers ?? state.hasOwnState,
     hasOwnState: () => state.hasOwnState,
     isSuspended: () => state.isSuspended === true,
   });
@@ -63,6 +69,25 @@ test("a member without local state never serves reads from its empty store", asy
   await pass(200);
 
   expect(outcomes["read"]).toMatch("no leader");
+});
+
+test("while an account change is undecided, peers get the member list and clients wait", async () => {
+  const state = { hasLeader: false, hasOwnMembers: true, hasOwnState: false };
+  const { readiness, outcomes, request, pass } = starting(state);
+  void request("read", "state");
+  void readiness
+    .forPeers()
+    .wait("state", never)
+    .then((outcome) => (outcomes["peer"] = outcome));
+  await pass(1_900);
+  expect(outcomes).toEqual({});
+
+  await pass(200);
+  expect(outcomes).toEqual({ peer: null });
+
+  state.hasOwnState = true;
+  await pass(100);
+  expect(outcomes).toEqual({ peer: null, read: null });
 });
 
 test("a leader without quorum does not block reads forever", async () => {

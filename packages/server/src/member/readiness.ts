@@ -19,13 +19,18 @@ export interface StartReadinessDeps {
   readonly leaderlessTimeoutMs: number;
   readonly hasLeader: () => boolean;
   /** Whether this member has applied everything that it knows to be committed. */
+  readonly hasOwnMembers: () => boolean;
+  /** Whether its accounts are known to be current as well. */
   readonly hasOwnState: () => boolean;
   /** Whether local state must not be served for now, even if it has been before. */
   readonly isSuspended?: () => boolean;
 }
 
+/** `members` is for requests that read only the membership. */
+type Need = ReadinessLevel | "members";
+
 interface Waiting {
-  readonly need: ReadinessLevel;
+  readonly need: Need;
   readonly sinceMs: number;
   readonly settle: (rejection: string | null) => void;
 }
@@ -39,6 +44,8 @@ export class StartReadiness implements Readiness {
   /** When the member started, or was last suspended. */
   #startMs: number;
   #lastLeaderMs: number;
+  #mayListMembers = false;
+  /** Invariant: it implies `#mayListMembers`. */
   #mayRead = false;
   #isStopped = false;
 
@@ -54,7 +61,21 @@ export class StartReadiness implements Readiness {
     return this.#isMet("state");
   }
 
-  wait(need: ReadinessLevel, signal: AbortSignal): Promise<string | null> {
+  /**
+   * Returns the readiness of the peer port, which does not wait for an undecided account change. A joining member needs
+   * the member list first, and that change may need its vote.
+   */
+  forPeers(): Readiness {
+    const isReady = (): boolean => this.isReady;
+    return {
+      get isReady() {
+        return isReady();
+      },
+      wait: (need, signal) => this.wait(need === "state" ? "members" : need, signal),
+    };
+  }
+
+  wait(need: Need, signal: AbortSignal): Promise<string | null> {
     if (this.#isStopped) return Promise.resolve(STOPPED);
     if (this.#isMet(need)) return Promise.resolve(null);
     return new Promise((resolve) => {
@@ -95,8 +116,9 @@ export class StartReadiness implements Readiness {
     // A suspended member cannot have found a leader, so that time does not count.
     if (this.#deps.isSuspended?.() === true) this.#startMs = this.#lastLeaderMs = nowMs;
     if (this.#deps.hasLeader()) this.#lastLeaderMs = nowMs;
-    if (!this.#mayRead && this.#mayServeLocally(nowMs) && this.#deps.hasOwnState()) {
-      this.#mayRead = true;
+    if (!this.#mayRead && this.#mayServeLocally(nowMs) && this.#deps.hasOwnMembers()) {
+      this.#mayListMembers = true;
+      this.#mayRead = this.#deps.hasOwnState();
       this.#releaseWaiting();
     }
     for (const waiting of this.#waiting) {
@@ -111,8 +133,10 @@ export class StartReadiness implements Readiness {
     return nowMs - this.#lastLeaderMs >= leaderlessTimeoutMs || nowMs - this.#startMs >= timeoutMs;
   }
 
-  #isMet(need: ReadinessLevel): boolean {
-    return this.isReady || (need === "state" && this.#mayRead && this.#deps.isSuspended?.() !== true);
+  #isMet(need: Need): boolean {
+    if (this.isReady) return true;
+    if (need === "log" || this.#deps.isSuspended?.() === true) return false;
+    return need === "members" ? this.#mayListMembers : this.#mayRead;
   }
 
   #releaseWaiting(): void {

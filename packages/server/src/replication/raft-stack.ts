@@ -182,13 +182,19 @@ export class RaftStack {
   /**
    * Whether this member has applied everything that it knows to be committed, and cannot learn more by
    * itself. False for a joining member, which has nothing yet, and for a single member, which is about to
-   * elect itself and commit the rest of its log. Also false while an account change in its WAL is undecided, because the
-   * member might admit a user whose deletion it has confirmed.
+   * elect itself and commit the rest of its log.
+   */
+  get hasOwnMembers(): boolean {
+    const neededIndex = Math.max(1, this.inbox.leaderCommit);
+    return this.replay.isDone && this.applier.index >= neededIndex && !this.#isAlone;
+  }
+
+  /**
+   * Like `hasOwnMembers`, but false while an account change in the WAL is undecided, because the member might admit a
+   * user whose deletion it has confirmed.
    */
   get hasOwnState(): boolean {
-    const { index } = this.applier;
-    const neededIndex = Math.max(1, this.inbox.leaderCommit, this.replay.openAccountIndex);
-    return this.replay.isDone && index >= neededIndex && !this.#isAlone;
+    return this.hasOwnMembers && this.applier.index >= this.replay.openAccountIndex;
   }
 
   get diskStatus(): DiskStatus {

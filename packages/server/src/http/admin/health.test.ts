@@ -83,6 +83,7 @@ test("probes do not wait for a member that is replaying its WAL", async () => {
     timeoutMs: 1_000,
     leaderlessTimeoutMs: 1_000,
     hasLeader: () => false,
+    hasOwnMembers: () => false,
     hasOwnState: () => false,
   });
   const server = Object.assign(member(), { readiness });
