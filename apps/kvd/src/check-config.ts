@@ -34,6 +34,8 @@ export async function checkConfig(config: KvdConfig, logger: Logger): Promise<vo
   await checkWritable(server.dataDir);
   const { isEmpty } = await checkDataDir(server, { fileSystem: nodeFileSystem, logger });
   if (!isEmpty) return;
+  // A mistyped directory would otherwise pass like the member's own.
+  logger.notice("found no member data, so the check assumes a first start", { dataDir: server.dataDir });
   if (config.discovery.url !== "") checkDiscovery(config);
   else if (config.discoverySrv === "") await checkFirstStart(server);
 }

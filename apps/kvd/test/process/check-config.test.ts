@@ -131,6 +131,20 @@ test.for<[removed: string, expected: string, warnings: string[]]>([
   expect([started, codes]).toEqual([checked, warnings]);
 });
 
+test.for([true, false])("the check reports whether it found no data (has data: %s)", async (hasData) => {
+  const dataDir = mkdtempSync(join(dir, "reported-"));
+  if (hasData) unpackArchive(join(FIXTURES, "1.5.0/level-3/data.tar.gz"), dataDir);
+  let output = "";
+  const recorder = createLogger(
+    { format: "etcd", level: "info", packageLevels: new Map() },
+    { write: (line) => void (output += line) },
+  );
+
+  await checkConfig(memberConfigOf(dataDir, []), recorder);
+
+  expect(output.includes("found no member data")).toBe(!hasData);
+});
+
 test("the check rejects a data directory that its user cannot write", async () => {
   const config = memberConfigOf(mkdtempSync(join(dir, "read-only-")), []);
   const denied = Object.assign(new Error("denied"), { code: "EACCES", errno: -13, syscall: "access" });
