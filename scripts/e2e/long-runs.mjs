@@ -29,6 +29,9 @@ const SAMPLED = [
   ),
 ];
 
+/** Omits the files that `soak` and `sweeps` run. They stop at a deadline, and that of `cases` has passed when they start. */
+const WITHOUT_OWN_SUITES = ["soak", "memory"].map((name) => `--exclude "**/process/${name}*"`);
+
 // The two lanes run concurrently, and a weight is a suite's share of its lane. The soak test is mostly idle, so it
 // overlaps with the simulator that needs the most CPU time.
 const LANES = [
@@ -46,7 +49,7 @@ const LANES = [
       {
         name: "cases",
         weight: 16,
-        command: `KV_RESTARTS=10 KV_RECIPE_KILLS=10 ${whole(".long.test.", ...SAMPLED)}`,
+        command: `KV_RESTARTS=10 KV_RECIPE_KILLS=10 ${whole(".long.test.", ...SAMPLED, ...WITHOUT_OWN_SUITES)}`,
         graceMs: 60 * 60_000,
       },
       {
