@@ -78,7 +78,7 @@ describe.skipIf(!hasEtcd)("restoring a v2 backup keeps authentication enforced",
     await enableAuth(etcd);
 
     writeFileSync(file, await kvctl(etcd.clientUrl, "export", "--data-dir", backup, "--hidden"));
-    await asRoot(etcd.clientUrl, "import", "--file", file);
+    await asRoot(etcd.clientUrl, "import", "--allow-unlisted", "--file", file);
     await asRoot(etcd.clientUrl, "gateway", "to-v2", `--prefix=${PREFIX}`);
 
     await expectProtectedKeys(await gatewayOf(etcd));

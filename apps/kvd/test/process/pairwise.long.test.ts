@@ -187,7 +187,10 @@ class Case {
     if (call.kind === "get") return this.#value;
     if (call.kind === "watch") return this.writes;
     if (call.kind !== "list") return "done";
-    return [file, `${dir}/sub`, ...(call.recursive ? [`${dir}/sub/deep`] : [])].toSorted();
+    // The v2 API hides names that start with an underscore, and kv's own clients list them.
+    const listsHidden = this.row.client === "kvctl" || this.row.client === "@kv/client";
+    const hidden = listsHidden ? [`${dir}/_hidden`] : [];
+    return [file, ...hidden, `${dir}/sub`, ...(call.recursive ? [`${dir}/sub/deep`] : [])].toSorted();
   }
 
   get after(): Tree {

@@ -18,7 +18,7 @@ const WRITE_EVERY_MS = 50;
 const NO_FAULTS = { lost: [], duplicated: [] };
 
 // Uses kvctl, because its requests have the same parameters as those of etcd's Go client.
-test("the only member that returns after a power failure serves reads", async () => {
+test("the only member that returns after a power failure serves stale reads", async () => {
   await using cluster = await startCluster(3, { timeouts: "production" });
   const [back] = cluster.members;
   if (back === undefined) throw new Error("no members");
@@ -29,9 +29,9 @@ test("the only member that returns after a power failure serves reads", async ()
   back.spawn();
   await until("the key", () => get(back.clientUrl, "/app/port"));
 
-  expect(await kvctl(back.clientUrl, "get", "/app/port")).toBe("8080\n");
-  expect(await kvctl(back.clientUrl, "ls", "/app")).toBe("/app/port\n");
-  expect(await kvctl(back.clientUrl, "export", "/app/port")).toContain('"value":"8080"');
+  expect(await kvctl(back.clientUrl, "get", "--stale", "/app/port")).toBe("8080\n");
+  expect(await kvctl(back.clientUrl, "ls", "--stale", "/app")).toBe("/app/port\n");
+  expect(await kvctl(back.clientUrl, "export", "--stale", "/app/port")).toContain('"value":"8080"');
 });
 
 test("rolling restarts fail no write and lose no lock", { timeout: ROUNDS * ROUND_TIMEOUT_MS }, async () => {
