@@ -330,15 +330,15 @@ export class Store {
   }
 
   /**
-   * Like `freezeRaw`, without the file at a clean path, and with empty values in its events. It has no
-   * sessions, because a restore ends them.
+   * Like `freezeRaw`, without the file at a clean path, and with empty values in its events. Its sessions
+   * have no outcomes. A replay of the WAL after a backup needs the rest, to skip the same writes as the members did.
    *
    * @internal
    */
   freezeWithout(secretPath: string): FrozenStore {
     return this.#snapshotter.freeze(this.#journal.history, {
       secretPath,
-      sessions: this.sessions.saveEnded(),
+      sessions: this.sessions.saveWithoutOutcomes(),
     });
   }
 

@@ -253,3 +253,39 @@ test("rejects a backup of another cluster or term", async () => {
   expect(ofForeign).toEqual(failed(/backup is of cluster/));
   expect(ofTwin).toEqual(failed(/backup's last entry/));
 });
+
+test("a replay from a backup applies a session's later writes, and skips the repeat of an earlier one", async () => {
+  const append = (): Promise<Response> =>
+    fetch(`${member.client.endpoints[0]}/v2/keys/app/queue`, {
+      method: "POST",
+      headers: { "x-kv-write-id": "repeated" },
+      body: new URLSearchParams({ value: "job" }),
+    });
+  await set({ "/app/a": "before" });
+  await append();
+  const backup = await member.backUp();
+  await append();
+  const index = await set({ "/app/a": "after" });
+  const expected = await exported();
+  await set({ "/app/a": "latest" });
+  await set({ "/app/b": "latest" });
+
+  const { stdout } = await member.run("export", "/app", "--at", index, ...files(), "--backup", backup);
+
+  expect(stdout).toBe(expected);
+  expect(stdout.match(/"job"|"after"/g)).toEqual(['"after"', '"job"']);
+});
+
+test("a restore forgets the write IDs in its backup", async () => {
+  const append = async ({ client }: TestMember): Promise<number> => {
+    const request = { method: "POST", headers: { "x-kv-write-id": "repeated" } };
+    return (await fetch(`${client.endpoints[0]}/v2/keys/queue?value=job`, request)).status;
+  };
+  await append(member);
+  await using restored = new TestMember();
+  await member.run("restore", await member.backUp(), "--data-dir", restored.dataDir);
+  await restored.start();
+
+  expect(await append(restored)).toBe(201);
+  expect((await restored.client.keys.get("/queue")).node.nodes).toHaveLength(2);
+});

@@ -40,17 +40,27 @@ function pass(table: SessionTable, fromMs: number, durationMs: number): void {
 }
 
 const step = fc.record({
-  kind: fc.constantFrom("begin", "begin", "deliver", "deliver", "deliver", "end", "tick", "snapshot"),
+  kind: fc.constantFrom(
+    "begin",
+    "begin",
+    "deliver",
+    "deliver",
+    "deliver",
+    "end",
+    "tick",
+    "snapshot",
+    "backup",
+  ),
   pick: fc.nat(),
   sizeBytes: fc.integer({ min: 2_000, max: 6_000 }),
 });
 
-test("applies no write twice, whatever the table forgets, and a snapshot changes no decision", async () => {
+test("applies no write twice, whatever the table forgets, and neither a snapshot nor a backup changes which", async () => {
   lowerLimits({ sessionBytes: 1_500, outcomeBytes: 9_000, idleMs: 3_000 });
   await fc.assert(
     fc.property(fc.array(step, { maxLength: 150, size: "max" }), (steps) => {
       const reference = newStore();
-      let copy = newStore();
+      let [copy, backup] = [newStore(), newStore()];
       const clients = ["a", "b", "c", "d", "e"].map((session) => ({
         session,
         next: 1,
@@ -70,19 +80,21 @@ test("applies no write twice, whatever the table forgets, and a snapshot changes
           expect(reference.sessions.find(sent.at(-1)!)).toBeNull();
         } else if (kind === "end") client.pending.delete(Math.min(...client.pending));
         else if (kind === "snapshot") copy = restored(copy.freezeWithLog());
+        else if (kind === "backup") backup = restored(reference.freezeWithout("/0/secret"));
         else if (kind === "tick") {
           timeMs += sizeBytes % 1_800;
-          for (const { sessions } of [reference, copy]) sessions.advanceClock(timeMs);
+          for (const { sessions } of [reference, copy, backup]) sessions.advanceClock(timeMs);
         } else if (write !== undefined) {
           const content = `"${write.session}\\${write.number}`;
           const found = reference.sessions.find(write);
           expect(copy.sessions.find(write)).toEqual(found);
+          expect(backup.sessions.find(write) === null).toBe(found === null);
           expect(found).not.toBe("conflict");
           if (typeof found === "string") continue;
           expect(found?.content).toBe(applied.has(write) ? content : undefined);
           if (found !== null) continue;
           applied.add(write);
-          for (const { sessions } of [reference, copy]) sessions.record(write, content, sizeBytes, 0);
+          for (const { sessions } of [reference, copy, backup]) sessions.record(write, content, sizeBytes, 0);
         }
         reference.checkInvariants();
         copy.checkInvariants();
@@ -196,7 +208,6 @@ test("a session belongs to the first user or guest that writes in it, also after
 test.each<[string, (store: Store) => Store]>([
   ["skipTo", (store) => (store.skipTo(store.index), store)],
   ["a view with another index", (store) => restored(store.freezeRaw(store.index + 1))],
-  ["a backup", (store) => restored(store.freezeWithout("/0/secret"))],
 ])("%s ends all sessions, and rejects their repeats", (_, recover) => {
   const store = newStore();
   store.sessions.record({ ...BARE, since: 0 }, "secret", 1, 0);
@@ -206,6 +217,15 @@ test.each<[string, (store: Store) => Store]>([
   expect(sessions.size).toBe(0);
   expect([0, 1].map((since) => sessions.find({ ...BARE, since }))).toEqual(["outdated", "outdated"]);
   expect(sessions.find({ ...BARE, since: sessions.position })).toBeNull();
+});
+
+test("a backup has no outcome", () => {
+  const store = newStore();
+  store.sessions.record({ ...BARE, since: 0 }, "old value", 1, 0);
+
+  const backup = store.freezeWithout("/0/secret");
+
+  expect(bytesOf(backup).includes("old value")).toBe(false);
 });
 
 test("a store below level 4 has the same table before and after a snapshot", () => {

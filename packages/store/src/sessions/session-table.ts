@@ -207,6 +207,16 @@ export class SessionTable {
     return { position, horizon, clockMs: this.#clockMs, steppedAtMs: this.#steppedAtMs, sessions };
   }
 
+  /** Like `save`, with every outcome dropped. Such a table applies and skips the same writes, and holds no value. */
+  saveWithoutOutcomes(): SavedSessions {
+    const saved = this.save();
+    const sessions = saved.sessions.map((session) => ({
+      ...session,
+      outcomes: Array.from(session.outcomes, ([number]) => [number, null] as const),
+    }));
+    return { ...saved, sessions };
+  }
+
   /** Returns a table without sessions, for which every earlier position is outdated. Its position is at least `floor`. */
   saveEnded(floor: number = 0): SavedSessions {
     const position = Math.max(this.#position + 1, floor);
