@@ -254,17 +254,17 @@ test("rejects a backup of another cluster or term", async () => {
   expect(ofTwin).toEqual(failed(/backup's last entry/));
 });
 
+/** Appends a job, always with the same write ID, and returns the response's status. */
+async function append({ client }: TestMember): Promise<number> {
+  const request = { method: "POST", headers: { "x-kv-write-id": "repeated" } };
+  return (await fetch(`${client.endpoints[0]}/v2/keys/app/queue?value=job`, request)).status;
+}
+
 test("a replay from a backup applies a session's later writes, and skips the repeat of an earlier one", async () => {
-  const append = (): Promise<Response> =>
-    fetch(`${member.client.endpoints[0]}/v2/keys/app/queue`, {
-      method: "POST",
-      headers: { "x-kv-write-id": "repeated" },
-      body: new URLSearchParams({ value: "job" }),
-    });
   await set({ "/app/a": "before" });
-  await append();
+  await append(member);
   const backup = await member.backUp();
-  await append();
+  await append(member);
   const index = await set({ "/app/a": "after" });
   const expected = await exported();
   await set({ "/app/a": "latest" });
@@ -277,15 +277,11 @@ test("a replay from a backup applies a session's later writes, and skips the rep
 });
 
 test("a restore forgets the write IDs in its backup", async () => {
-  const append = async ({ client }: TestMember): Promise<number> => {
-    const request = { method: "POST", headers: { "x-kv-write-id": "repeated" } };
-    return (await fetch(`${client.endpoints[0]}/v2/keys/queue?value=job`, request)).status;
-  };
   await append(member);
   await using restored = new TestMember();
   await member.run("restore", await member.backUp(), "--data-dir", restored.dataDir);
   await restored.start();
 
   expect(await append(restored)).toBe(201);
-  expect((await restored.client.keys.get("/queue")).node.nodes).toHaveLength(2);
+  expect((await restored.client.keys.get("/app/queue")).node.nodes).toHaveLength(2);
 });
