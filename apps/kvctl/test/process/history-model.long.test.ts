@@ -143,7 +143,7 @@ test.each([
   const count = (folder: string): number =>
     readdirSync(join(member.dataDir, "member", folder)).filter((name) => name.endsWith(`.${folder}`)).length;
   const addSnapshots = async (added: number): Promise<void> => {
-    for (const wanted = count("snap") + added; count("snap") < wanted;) await member.index();
+    for (const wanted = count("snap") + added; count("snap") < wanted;) await member.addEntry();
   };
   await member.client.keys.set("/filler", "x".repeat(200_000));
   await addSnapshots(2);
@@ -170,7 +170,7 @@ test.each([
   const { node } = await member.client.keys.set("/app/a", "1");
   for (let i = 0; i < 8; i++) await member.client.keys.set("/filler", "x".repeat(50_000));
   const countSnapshots = (): number => readdirSync(join(member.dataDir, "member/snap")).length;
-  for (const wanted = countSnapshots() + 3; countSnapshots() < wanted;) await member.index();
+  for (const wanted = countSnapshots() + 3; countSnapshots() < wanted;) await member.addEntry();
   await member.start({ ...options, maxSnapshots: 1 });
   await vi.waitUntil(() => member.hasPurged, { timeout: 30_000 });
 

@@ -1,5 +1,6 @@
 // Runs a single member with a data directory in the test's process.
 
+import assert from "node:assert/strict";
 import { readdirSync } from "node:fs";
 import { join } from "node:path";
 import { Client } from "@kv/client";
@@ -107,11 +108,17 @@ export class TestMember {
     return (await this.client.keys.get("/", { quorum: true })).etcdIndex;
   }
 
+  /** Adds an entry to the raft log that changes no key, which brings the next snapshot closer. */
+  async addEntry(): Promise<void> {
+    const response = await fetch(`${this.client.endpoints[0]}/v2/keys/never-written`, { method: "DELETE" });
+    assert.equal(response.status, 404, await response.text());
+  }
+
   /** Resolves once a snapshot has all changes so far. It needs a low `snapshotCount`. */
   async waitForSnapshot(): Promise<void> {
     const count = (): number =>
       readdirSync(join(this.dataDir, "member/snap")).filter((name) => name.endsWith(".snap")).length;
-    for (const wanted = count() + 2; count() < wanted;) await this.index();
+    for (const wanted = count() + 2; count() < wanted;) await this.addEntry();
   }
 
   /** Takes a backup and returns its path. */
