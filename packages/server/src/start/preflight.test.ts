@@ -1,6 +1,7 @@
 // The snapshot check of `kvd --check-config`. kvd's check-config.test.ts compares the other checks with a start.
 
-import { glob, stat, writeFile } from "node:fs/promises";
+import { globSync, statSync } from "node:fs";
+import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { buffer } from "node:stream/consumers";
 import { EMPTY_CONF_STATE, parseNodeId } from "@kv/raft";
@@ -64,14 +65,14 @@ test.each([
   await using directory = await temporaryDirectory();
   await createMember(directory.path, await takenOverState(0));
   await writeFile(join(pathsOf(directory.path).snap, file), "incomplete");
-  const files = (): Promise<unknown> =>
-    Array.fromAsync(glob("**", { cwd: directory.path }), async (name) => [
+  const files = (): unknown =>
+    globSync("**", { cwd: directory.path }).map((name) => [
       name,
-      (await stat(join(directory.path, name))).mtimeMs,
+      statSync(join(directory.path, name)).mtimeMs,
     ]);
-  const before = await files();
+  const before = files();
 
   await expect(checkWithoutMtls(directory.path)).rejects.toMatchObject(MTLS_REQUIRED);
 
-  expect(await files()).toEqual(before);
+  expect(files()).toEqual(before);
 });

@@ -1,3 +1,4 @@
+import { EntryType } from "@kv/raft";
 import type { SaveBatch } from "@kv/raft/node";
 import * as fc from "fast-check";
 import { startTimer } from "@kv/shared/timer";
@@ -35,7 +36,7 @@ test.each([
 test("a save counts once for each of its entries", async () => {
   const property = fc.property(fc.array(fc.integer({ min: 1, max: 64 }), { maxLength: 6 }), (counts) => {
     const commits = new DeferredCommits(clock);
-    const entry = { type: "normal", term: 1, index: 1, data: new Uint8Array() } as const;
+    const entry = { type: EntryType.Normal, term: 1, index: 1, data: new Uint8Array() } as const;
     for (const length of counts)
       commits.prepare({ ...COMMIT, entries: Array.from({ length }, () => entry), mustSync: true });
 
