@@ -90,6 +90,8 @@ async function supervise({ program, ignoresHangup, graceMs, deadlineMs }: JobOpt
     return { status: error.exitCode, isStopped: false, problem: error.message };
   }
 
+  // A signal from before this time may have missed the command. It is forwarded, because a lost signal is worse than a
+  // repeated one.
   const startedAtMs = monotonicMs();
   // The witness is the command's sibling, so a signal that has also reached it was sent to the whole service.
   const forward = async (signal: Received): Promise<void> => {

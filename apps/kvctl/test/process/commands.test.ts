@@ -55,9 +55,10 @@ function treeOf(pid: number): number[] {
   return [pid, ...childrenOf(pid).flatMap(treeOf)];
 }
 
-/** A command and its worker that report each SIGTERM. After SIGUSR2, both exit. */
+/** A command and its worker that report each SIGTERM and SIGUSR1. After SIGUSR2, both exit. */
 const COUNTER = `exec perl -e '
   $| = 1; $name = "command"; $SIG{TERM} = sub { print "$name\\n" };
+  $SIG{USR1} = sub { print "forwarded\\n" };
   $SIG{USR2} = sub { kill USR2, $worker if $worker; wait; exit };
   unless ($worker = fork) { $name = "worker"; print "started\\n" }
   select undef, undef, undef, 0.01 while 1'`;
@@ -92,6 +93,9 @@ describe.each(["lock /lock", "register /key v", "exec /a"])("%s", (words) => {
     async (_, targetsOf, recipients) => {
       await using kvctl = start(words, COUNTER, 'exec 3>&1; set -- setsid "$@"');
       await printed(kvctl, "started");
+      // The command can print before its parent notes the start. Until then, kvctl forwards every signal.
+      kvctl.signal("SIGUSR1");
+      await printed(kvctl, "forwarded");
 
       // kvctl comes last, so that a slow test cannot spread one delivery over more time than kvctl allows.
       for (const target of targetsOf(kvctl.pid).toSorted(
