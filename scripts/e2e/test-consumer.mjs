@@ -52,7 +52,7 @@ const PRINTS = {
   "rafthttp-node.ts": /^5 200\n$/,
   "rafthttp.ts": /^received term 7 from a\n$/,
   "server.ts": /^201 \{"action":"set","node":\{"key":"\/hello","value":"world",.*\n\n$/,
-  "client.ts": /^blue\n$/,
+  "client.ts": /^1\n$/,
   "client-recipes.ts": /^the report true\ntrue false\nto: ann@example\.org\n1\n10\.0\.0\.1:80\n$/,
   "client-testing.ts": /a session ends after a minute[^]*pass 1\n[^]*fail 0\n/,
 };
