@@ -14,13 +14,7 @@ import { parentPort, Worker, workerData } from "node:worker_threads";
 import { MUTATIONS, type Mutation } from "./mutations.ts";
 import { remainingMs, reportCoverage } from "../support/time-budget.mjs";
 
-interface Search {
-  readonly edits: Mutation["edits"];
-  readonly client: Mutation["client"];
-  readonly takeover: Mutation["takeover"];
-  readonly sick: Mutation["sick"];
-  readonly operator: Mutation["operator"];
-  readonly retries: Mutation["retries"];
+interface Search extends Mutation {
   readonly from: number;
   readonly count: number;
 }
@@ -43,31 +37,13 @@ async function main(): Promise<void> {
   let tried = 0;
   let passed = 0;
   let missed = 0;
-  for (const { commit, name, edits, client, takeover, sick, operator, retries, seed } of chosen) {
+  for (const mutation of chosen) {
     if (remainingMs() === 0) break;
     tried++;
-    const found = await inWorker({
-      edits,
-      client,
-      takeover,
-      sick,
-      operator,
-      retries,
-      from: seed ?? 1,
-      count: Number(values.seeds),
-    });
+    const { commit, name, seed } = mutation;
+    const found = await inWorker({ ...mutation, from: seed ?? 1, count: Number(values.seeds) });
     const isCaught =
-      found !== null &&
-      (await inWorker({
-        edits: [],
-        client,
-        takeover,
-        sick,
-        operator,
-        retries,
-        from: found.seed,
-        count: 1,
-      })) === null;
+      found !== null && (await inWorker({ ...mutation, edits: [], from: found.seed, count: 1 })) === null;
     const result = found === null ? "not found" : `seed ${found.seed}, ${found.invariant}`;
     const caveat = found !== null && !isCaught ? ", which also fails without the bug" : "";
     const isKnownMiss = found === null && seed === null;
@@ -88,16 +64,8 @@ async function inWorker(data: Search): Promise<Found> {
   return found;
 }
 
-async function search({
-  edits,
-  client,
-  takeover,
-  sick,
-  operator,
-  retries,
-  from,
-  count,
-}: Search): Promise<Found> {
+async function search({ edits, from, count, stride = 1, ...mutation }: Search): Promise<Found> {
+  const { client, takeover, sick, operator, retries } = mutation;
   const sources = new Map<string, string>();
   for (const [file, find, replace] of edits) {
     const url = new URL(`../../packages/${file}`, import.meta.url);
@@ -115,7 +83,7 @@ async function search({
   });
   const { simulate } = await import("./simulation.ts");
   const endMs = Date.now() + remainingMs() / 2; // a long search leaves time for the other bugs
-  for (let seed = from; seed < from + count; seed++) {
+  for (let seed = from; seed < from + count * stride; seed += stride) {
     const { violation } = await simulate({ seed, client, takeover, sick, operator, retries });
     if (violation !== null) return { seed, invariant: violation.invariant };
     if (Date.now() >= endMs) break;
