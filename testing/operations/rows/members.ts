@@ -207,7 +207,8 @@ async function upgrade(run: Run, level: 2 | 3): Promise<void> {
     await cluster.healthy();
     await run.progress();
     if (release !== undefined) {
-      const obstacle = new RegExp(`member ${leader.name} .* runs an older kvd`);
+      // kvctl names the member by its URL if that member receives the request.
+      const obstacle = new RegExp(`member (${leader.name} .*|at ${leader.clientUrl}) runs an older kvd`);
       await assert.rejects(run.kvctl("cluster", "upgrade", "--yes"), obstacle);
     }
     const count = (await run.kvctl("cluster", "status")).split(` ${version}`).length - 1;

@@ -6,6 +6,9 @@ import { MAX_FEATURE_LEVEL, selectedLevel } from "@kv/server/internal";
 import { argumentError, KvctlError } from "../errors/kvctl-error.ts";
 import type { Call } from "../cli/command.ts";
 
+/** Error 209, with which a member rejects a level that it does not support. */
+const UNKNOWN_LEVEL = 209;
+
 /** Runs `kvctl cluster upgrade`. */
 export async function upgradeCluster(call: Call): Promise<void> {
   const setting = call.flags.integer("level") ?? MAX_FEATURE_LEVEL;
@@ -20,8 +23,12 @@ export async function upgradeCluster(call: Call): Promise<void> {
   try {
     await client.request("PUT", "/kv/level", { json: { level: wanted }, idempotent: true, signal });
   } catch (cause) {
-    if (!isCode(cause, EtcdErrorCode.FeatureLevelTooLow)) throw cause;
-    throw new KvctlError("E_ARGUMENT", `The feature level was not raised: ${cause.etcdCause}`, { cause });
+    if (!isCode(cause, EtcdErrorCode.FeatureLevelTooLow, UNKNOWN_LEVEL)) throw cause;
+    const obstacle =
+      cause.errorCode === UNKNOWN_LEVEL
+        ? `the member at ${cause.endpoint} runs an older kvd: upgrade it first`
+        : cause.etcdCause;
+    throw new KvctlError("E_ARGUMENT", `The feature level was not raised: ${obstacle}`, { cause });
   }
   call.printer.line(`Raised the feature level to ${wanted}`);
 }

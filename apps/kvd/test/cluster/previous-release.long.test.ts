@@ -135,6 +135,8 @@ test("level 4 waits for the last member of the previous release, which then cann
 
   await restartForLevel4(first);
   await first.process.logged(new RegExp(`upgrade-blocked.*member ${second.name} .* runs an older kvd`));
+  for (const via of [first, second])
+    await expect(kvctl([via], "cluster", "upgrade", "--yes")).rejects.toThrow("runs an older kvd");
   await reaches(3, first, second);
   await restartForLevel4(second);
   await reaches(4, first, second);
