@@ -14,6 +14,8 @@ export interface SourceEdit {
 const CURL_SKIP = { text: 't.Skip("Debian-disabled: ', replacement: 't.Log("' };
 const UNIX_PEERS = { text: 'BasePeerScheme = "unix"', replacement: 'BasePeerScheme = "http"' };
 
+const BLOCKED_WAIT = { text: "After(100 * time.Millisecond)", replacement: "After(time.Second)", count: 2 };
+
 const VERSION_EDITS = [
   { text: '"fmt"', replacement: '"cmp"\n\t"fmt"\n\t"os"', count: 1 },
   {
@@ -32,6 +34,9 @@ export const SOURCE_EDITS: readonly SourceEdit[] = [
   // These tests use Unix sockets between peers only to avoid port conflicts, which the network namespace prevents.
   { file: "ctl_v3_test.go", ...UNIX_PEERS, count: 1 },
   { file: "etcd_mix_versions_test.go", ...UNIX_PEERS, count: 2 },
+  // These tests interrupt a waiting etcdctl. If it has not yet learned that its key exists, the key blocks the next one.
+  { file: "ctl_v3_elect_test.go", ...BLOCKED_WAIT },
+  { file: "ctl_v3_lock_test.go", ...BLOCKED_WAIT },
   // These tests expect the server to have their own patch version, and kvd reports a later one.
   ...["metrics_test.go", "v3_cipher_suite_test.go"].flatMap((file) =>
     VERSION_EDITS.map((edit) => ({ file, ...edit })),
