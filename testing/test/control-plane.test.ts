@@ -92,6 +92,8 @@ test("each order is booked once through leader kills, a rolling restart and a pa
   };
   const settled = { timeout: DRAIN_MS, interval: 200 };
   await expect.poll(async () => (await filesIn("/")).filter(isWork), settled).toEqual([]);
+  // A closing client waits only a second for the removal of a lock's directory.
+  await expect.poll(() => Array.fromAsync(client.keys.list("/locks")), settled).toEqual([]);
   const urls = new Set(instances.map(({ url }) => url));
   await expect
     .poll(async () => new Set((await call("GET", `${first.url}/instances`, "")) as string[]), settled)
@@ -113,5 +115,4 @@ test("each order is booked once through leader kills, a rolling restart and a pa
     ...orders.map(({ tenant, order }) => `tenants > ${tenant} > orders > ${order}`),
   ];
   expect((await filesIn("/")).toSorted()).toEqual(expected.toSorted());
-  expect(await Array.fromAsync(client.keys.list("/locks"))).toEqual([]);
 }, 300_000);

@@ -204,6 +204,16 @@ test("the removal is retried if it fails in an election", async () => {
   expect(spy).toHaveBeenCalledTimes(2);
 });
 
+test("a removal that has timed out, as after a pause of the process, is repeated", async () => {
+  const { client, exists } = await start();
+  const held = await lock(client, NAME, REMOVES);
+  vi.spyOn(client.keys, "delete").mockRejectedValueOnce(AbortSignal.abort().reason);
+
+  await held.release();
+
+  await expect.poll(exists, { timeout: 4_000 }).toBe(false);
+});
+
 test("a release does not wait for the removal, and closing the client does", async () => {
   const { url, exists } = await start();
   const client = new Client({ endpoints: [url] });
