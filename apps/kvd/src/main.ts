@@ -182,7 +182,7 @@ async function run(
   const stopWatching = watchStartupMemory(processLimits().residentBytes, (error) => fail(error, log));
   const onReady = (): void => {
     stopWatching();
-    compileSooner();
+    compileSooner(processLimits().residentBytes);
     manager.ready();
   };
   // A script that waits for readiness may have to start the other members next.

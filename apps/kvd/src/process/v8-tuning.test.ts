@@ -9,6 +9,14 @@ vi.mock(import("node:v8"), async (original) => ({
   setFlagsFromString: vi.fn<typeof setFlagsFromString>(),
 }));
 
+test("compileSooner keeps V8's thresholds in a container of 256 MiB", () => {
+  vi.mocked(setFlagsFromString).mockClear();
+
+  compileSooner(256 * 2 ** 20);
+
+  expect(setFlagsFromString).not.toHaveBeenCalled();
+});
+
 // V8 renames flags between releases, and `setFlagsFromString` does not throw for an unknown one.
 test("compileSooner sets only flags that this V8 has, each below its default", () => {
   const help = execFileSync(process.execPath, ["--v8-options"], { encoding: "utf8" });
@@ -16,7 +24,7 @@ test("compileSooner sets only flags that this V8 has, each below its default", (
     help.matchAll(/default: (--[\w-]+)=(\d+)/g).map(([, name, value]) => [name, Number(value)]),
   );
 
-  compileSooner();
+  compileSooner(2 ** 30);
 
   const flags = vi.mocked(setFlagsFromString).mock.calls.map(([flag]) => flag.split("="));
   expect(flags).not.toEqual([]);

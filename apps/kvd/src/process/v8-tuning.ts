@@ -11,6 +11,9 @@ import { limitYoungGeneration } from "./young-generation.ts";
 /** The largest heap that V8 collects in one pause, which takes about 100 ms. */
 const ATOMIC_GC_MAX_BYTES = 192 * 1024 * 1024;
 
+/** Below this memory limit, the 20 MiB that early optimization takes would use up the budget's headroom. */
+const EARLY_COMPILE_MIN_BYTES = 384 * 1024 * 1024;
+
 const retainedTicks: object[] = [];
 
 /** Applies kvd's settings to the running process. Call it before serving requests. */
@@ -35,7 +38,8 @@ export function tuneV8(): void {
  * Makes V8 optimize a function after about a twentieth of the usual calls, because a cluster may take days to serve
  * thousands of writes. Call it after startup, whose code never runs again.
  */
-export function compileSooner(): void {
+export function compileSooner(residentLimitBytes: number): void {
+  if (residentLimitBytes < EARLY_COMPILE_MIN_BYTES) return;
   setFlagsFromString("--invocation-count-for-maglev=25");
   setFlagsFromString("--invocation-count-for-turbofan=150");
   setFlagsFromString("--minimum-invocations-after-ic-update=25");
