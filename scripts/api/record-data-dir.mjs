@@ -55,7 +55,8 @@ const [release, kvd, kind = "0"] = process.argv.slice(2);
 if (kvd === undefined || !Object.hasOwn(KINDS, kind))
   throw new Error(`usage: record-data-dir.mjs NAME PATH_TO_KVD_MAIN_JS [${Object.keys(KINDS).join("|")}]`);
 const { folder, level, isRestored = false, isFromEtcd = false } = KINDS[kind];
-const isRaised = level > 0 && !isRestored && !isFromEtcd;
+const isNew = !isRestored && !isFromEtcd;
+const isRaised = isNew && level > 0;
 const hasV3 = level >= 2;
 const target = join(import.meta.dirname, "../../packages/server/fixtures", release, folder);
 mkdirSync(target, { recursive: true });
@@ -65,7 +66,7 @@ const peerUrl = `http://127.0.0.1:${await freePort()}`;
 const flags = memberFlags({ name: "lone", dataDir, clientUrl, peerUrl });
 flags.push(`--snapshot-count=${SNAPSHOT_COUNT}`);
 // A new cluster would start at the highest level.
-if (isRaised) flags.push("--initial-feature-level=0", `--feature-level=${level}`);
+if (isNew) flags.push("--initial-feature-level=0", `--feature-level=${level}`);
 if (hasV3 && !isRaised) flags.push("--replace-etcd3");
 if (isRestored) restore(join(target, `../level-${level}/kv.backup`));
 if (isFromEtcd) {
