@@ -42,10 +42,10 @@ const LEVEL_4 = globSync("*/level-4", { cwd: FIXTURES });
 const WITH_V3 = [...LEVEL_2, ...RESTORED_2, ...LEVEL_3, ...RESTORED_3, ...FROM_ETCD, ...LEVEL_4];
 
 test("no release's fixtures are missing", () => {
-  const releases = [...BEFORE_LEVEL_2, "1.2.0", "1.3.0", "1.4.0", "1.5.0"];
+  const releases = [...BEFORE_LEVEL_2, "1.2.0", "1.3.0", "1.4.0", "1.5.0", "2.0.0"];
 
   expect(RELEASES).toStrictEqual(expect.arrayContaining(releases));
-  expect(LEVEL_4).not.toEqual([]);
+  expect(LEVEL_4).toContain("2.0.0/level-4");
 });
 
 test.for([...RELEASES, ...LEVEL_1, ...RESTORED, ...WITH_V3])(
@@ -120,7 +120,7 @@ test.for(SINCE_TAKEOVER)("recognizes the --replace-etcd3 that release %s has rec
 test.for([
   ...[...LEVEL_1, ...LEVEL_2, ...LEVEL_3, ...LEVEL_4].map((release) => ({ release, file: "kv.backup" })),
   ...SINCE_TAKEOVER.map((name) => ({ release: `${name}/level-2`, file: "etcd.db.gz" })),
-  ...LEVEL_3.map((release) => ({ release, file: "etcd.db.gz" })),
+  ...[...LEVEL_3, ...LEVEL_4].map((release) => ({ release, file: "etcd.db.gz" })),
 ])("restores $file of release $release with all keys, users and roles", async ({ release, file }) => {
   await using directory = await temporaryDirectory();
   await restore(join(FIXTURES, release, file), directory.path);
