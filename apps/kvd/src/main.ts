@@ -34,6 +34,7 @@ import {
 import { ServiceManager } from "./process/sd-notify.ts";
 import { watchStartupMemory } from "./process/startup-memory.ts";
 import { compileSooner, tuneV8 } from "./process/v8-tuning.ts";
+import type { Running } from "./running.ts";
 import { start } from "./start.ts";
 import { ownVersion } from "./version.ts";
 
@@ -182,11 +183,15 @@ async function run(
   const stopWatching = watchStartupMemory(processLimits().residentBytes, (error) => fail(error, log));
   const onReady = (): void => {
     stopWatching();
-    compileSooner(processLimits().residentBytes);
     manager.ready();
   };
-  // A script that waits for readiness may have to start the other members next.
-  let running = await start(config, logger, onReady);
+  const startAndTune = async (): Promise<Running> => {
+    // A script that waits for readiness may have to start the other members next.
+    const started = await start(config, logger, onReady);
+    void (started.caughtUp ?? started.ready).then(() => compileSooner(processLimits().residentBytes));
+    return started;
+  };
+  let running = await startAndTune();
   reportToSupervisor(running);
   void running.ready.then(onReady);
   if (showsBanner)
@@ -206,7 +211,7 @@ async function run(
   stopOnSignals(stop, logger);
   while ((await running.stopped) === "replaced") {
     await running.close();
-    running = await start(config, logger, onReady);
+    running = await startAndTune();
   }
   if ((await running.stopped) === "removed") {
     manager.stopping();

@@ -72,7 +72,7 @@ export async function startMember(
     logStart(context, { ready: ready.promise, clientTls, hasConsole: consoleFiles !== null });
     if (validated.password !== null) void recoverRoot(server, validated.password, context.log);
     if (config.server.forceNewCluster) void logRestoredAuthState(server, context.log);
-    return runningMember(server, ports);
+    return { ...runningMember(server, ports), caughtUp: ready.promise };
   } catch (error) {
     ports.abandon();
     if (hasNewDirectory) await removeIfEmpty(config.server.dataDir);

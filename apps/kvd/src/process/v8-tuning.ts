@@ -36,7 +36,8 @@ export function tuneV8(): void {
 
 /**
  * Makes V8 optimize a function after about a twentieth of the usual calls, because a cluster may take days to serve
- * thousands of writes. Call it after startup, whose code never runs again.
+ * thousands of writes. Call it once the member has caught up. Startup code never runs again, and on a slow CPU, compiling
+ * it delays the peers' TLS handshakes until they time out.
  */
 export function compileSooner(residentLimitBytes: number): void {
   if (residentLimitBytes < EARLY_COMPILE_MIN_BYTES) return;
