@@ -13,13 +13,13 @@ export interface Qemu extends Disposable {
 
 /** Boots `disk.img`, with KVM if the host has it. The console goes to `console.log`. */
 export function startQemu(): Qemu {
-  // On a busy host, two emulated CPUs spend most of their time waiting for each other.
   const processor = hasKvm()
-    ? ["-accel", "kvm", "-cpu", "host", "-smp", "2"]
-    : ["-accel", "tcg,tb-size=1024", "-cpu", "Nehalem", "-smp", "1"];
+    ? ["-accel", "kvm", "-cpu", "host"]
+    : ["-accel", "tcg,thread=multi,tb-size=1024", "-cpu", "Nehalem"];
   const flags = [
     processor,
-    ["-m", "4096"],
+    // On one emulated CPU, the TLS handshakes of three members can time out indefinitely.
+    ["-smp", "2", "-m", "4096"],
     ["-nic", "none", "-display", "none", "-monitor", "none"],
     ["-kernel", "vmlinuz", "-initrd", "initrd.img"],
     // With fixed addresses, the emulator translates each program once instead of at every start.

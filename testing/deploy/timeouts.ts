@@ -1,4 +1,4 @@
-// The timeouts that replace production's, because the guest may be emulated on a busy host.
+// The timeouts that replace production's, because the guest may be emulated.
 
 /** The most that one script or one wait may take. */
 export const STEP_TIMEOUT_MS: number = 20 * 60_000;
