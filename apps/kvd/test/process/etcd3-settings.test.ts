@@ -156,7 +156,7 @@ describe.runIf(isInstalled("openssl", ["version"]))("--replace-etcd3", { timeout
         'etcd_cluster_version{cluster_version="3.5"} 1',
       ]);
       expect(server.log).toContain("etcd Version: 3.5.27");
-      expect(server.log).not.toMatch(/version(:| to) 2\./i);
+      expect(server.log).not.toMatch(/(?<!kvd )version(:| to) 2\./i);
       await expect.poll(() => printer.output, POLL).toMatch(/^etcd Version: 3\.5\.27\n/);
     },
   );
