@@ -20,7 +20,7 @@ const quote = (title: string) =>
 const QUOTED = new Map([
   ["Reads per second", "Range, 64 connections"],
   ["Writes per second", "Put, 64 connections"],
-  ["Writes per second, one client on three members", "Put, one call at a time, 3 members"],
+  ["Pages of 500 binary values per second", "Page of 500 among 10,000 binary values of 1 KB, 1 connection"],
   ["Seconds to delete 100,000 keys", "Deleting 100,000 keys by prefix"],
   ["Failed calls, leader killed", "Killed leader"],
   ["Failed calls, leader's disk hung", "Leader's disk hangs"],
