@@ -11,6 +11,6 @@ export function challengeFor(request: HttpRequest): HttpHeaders {
   const isScript =
     (request.header("sec-fetch-dest") ?? "document") !== "document" ||
     request.header("x-requested-with") !== undefined ||
-    request.header("accept") === ACCEPT_EXPOSED;
+    request.header("accept")?.startsWith(ACCEPT_EXPOSED) === true;
   return isScript || !request.path.startsWith("/kv/") ? [] : CHALLENGE;
 }
