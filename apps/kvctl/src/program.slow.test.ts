@@ -48,8 +48,8 @@ async function serve(
 ): Promise<AsyncDisposable & { url: string; seen: string[] }> {
   const seen: string[] = [];
   const server = createServer((request, response) => {
-    // Like etcd, the server knows no write IDs.
-    if (request.method === "GET" && "x-kv-write-id" in request.headers)
+    // Like etcd, the server knows no write IDs. A request that also asks for the features has `*`.
+    if (request.method === "GET" && (request.headers["x-kv-write-id"] ?? "*") !== "*")
       return void response.writeHead(404).end();
     seen.push(`${request.method} ${request.url}`);
     reply(response, request);

@@ -56,7 +56,7 @@ export class LossyHttp {
     // A refused connection carries no request that could be copied.
     const isLossy = this.isLossy && this.#machineAt(request.endpoint).listener !== null;
     const isWrite = request.method !== "GET";
-    const hasId = isWrite && WRITE_ID in request.headers;
+    const hasId = writeIdOf(request) !== undefined;
     if (isWrite && !hasId && this.#machineAt(request.endpoint).running?.server.featureLevel === 3)
       this.#world.count("writeWithoutIdAtLevel3");
     if (isLossy && hasId) this.#duplicate(packet);
@@ -144,8 +144,8 @@ export class LossyHttp {
   }
 
   async #exchange({ caller, request }: Packet): Promise<Reply> {
-    const [session, number] = request.headers[WRITE_ID]?.split(" ") ?? [];
-    if (session === undefined || request.method === "GET") return this.#fetch(caller, request);
+    const [session, number] = writeIdOf(request)?.split(" ") ?? [];
+    if (session === undefined) return this.#fetch(caller, request);
     const machine = this.#machineAt(request.endpoint);
     const copy = {
       session,
@@ -187,4 +187,9 @@ function bodyOf({ path }: TransportRequest, { status, header, text }: Reply): st
 /** Rethrows any error other than a connection error or a timeout, which both have a code. */
 function ignoreLoss(error: unknown): undefined {
   if (!(error instanceof Error && "code" in error)) throw error;
+}
+
+/** Returns undefined if the header is missing, or only asks whether the member accepts IDs. */
+function writeIdOf({ method, headers }: TransportRequest): string | undefined {
+  return method === "GET" || headers[WRITE_ID] === "*" ? undefined : headers[WRITE_ID];
 }

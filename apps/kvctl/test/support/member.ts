@@ -67,8 +67,8 @@ export class TestMember {
     const handler = clientHandler(server, { logger, now });
     const answered = new Set<string | undefined>();
     const listener = await kvEngine((request) => {
-      const writeId =
-        request.method === "GET" ? undefined : request.header("x-kv-write-id")?.split(" ", 2).join();
+      // A write's ID has a session and a number, unlike a read's question.
+      const writeId = request.header("x-kv-write-id")?.match(/^\S+ \d+/)?.[0];
       if (this.losesResponses && writeId !== undefined && !answered.has(writeId)) {
         answered.add(writeId);
         return Promise.resolve(handler(request)).then(() => ({ status: 504, headers: [], body: "timeout" }));

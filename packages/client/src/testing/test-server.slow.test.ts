@@ -213,6 +213,21 @@ test("a write whose response is lost is repeated, and applied once", async () =>
   expect((await server.client.keys.get("/jobs")).node.nodes).toHaveLength(1);
 });
 
+test("an update loses the response of its write, not that of its read", async () => {
+  await using server = await startTestServer();
+  await server.client.keys.set("/a", "1");
+  const methods: string[] = [];
+  await using client = new Client({
+    endpoints: [server.url],
+    onRequest: ({ method }) => void methods.push(method),
+  });
+
+  server.loseNextResponse();
+  await client.keys.update("/a", "2");
+
+  expect(methods).toEqual(["POST", "PUT", "PUT"]);
+});
+
 test.each([0, 4] as const)(
   "without a repeat, a lost response is an unknown outcome at level %d",
   async (featureLevel) => {

@@ -4,7 +4,7 @@
 import { clientHandler, createMemoryServer, newRequest, type EtcdServer, type Logger } from "@kv/server";
 import { Client } from "../client.ts";
 import { ClientError } from "../errors.ts";
-import { WRITE_ID_HEADER } from "../transport/transport.ts";
+import { WRITE_ID_HEADER, WRITE_ID_QUESTION } from "../transport/transport.ts";
 import { FaultyListener } from "./faulty-listener.ts";
 import { RunningClock } from "./running-clock.ts";
 
@@ -135,7 +135,7 @@ class MemoryTestServer implements TestServer {
     const hasWriteIds = this.#server.writePosition !== null;
     this.#listener.losesResponseOf = (request) =>
       !["GET", "HEAD"].includes(request.method) &&
-      (!hasWriteIds || request.header(WRITE_ID_HEADER) !== undefined);
+      (!hasWriteIds || ![undefined, WRITE_ID_QUESTION].includes(request.header(WRITE_ID_HEADER)));
   }
 
   close(): Promise<void> {

@@ -7,6 +7,9 @@ import { ClientError } from "../errors.ts";
 /** The header by which kvd recognizes a repeated write. @internal */
 export const WRITE_ID_HEADER = "x-kv-write-id";
 
+/** In place of an ID, this asks kvd whether it accepts IDs. It must be safe for CORS in Accept. @internal */
+export const WRITE_ID_QUESTION = "*";
+
 /** An HTTP request for a {@link Transport}. */
 export interface TransportRequest {
   readonly method: string;

@@ -1,7 +1,7 @@
 import { expect, onTestFinished, test } from "vitest";
 import { collect } from "../../test/support/scripted-server.ts";
 import { SimulatedTime } from "../../test/support/simulation.ts";
-import { Client, ClientError, Queue } from "../index.ts";
+import { Client, ClientError, Counter, Queue, TypedKey } from "../index.ts";
 import type { ClientOptions, Transport } from "../index.ts";
 import { startTestServer } from "../testing/index.ts";
 import { FetchTransport } from "./fetch-transport.ts";
@@ -196,6 +196,56 @@ test("a late copy of a cancelled write does not overwrite the next write while a
   await deliver({ signal: new AbortController().signal });
 
   expect((await server.client.keys.get("/a")).node.value).toBe("later");
+});
+
+const ANY_TEXT = {
+  "~standard": { version: 1, vendor: "test", validate: (value: unknown) => ({ value }) },
+} as const;
+
+test.each<[string, (client: Client) => Promise<unknown>]>([
+  ["a counter", (client) => new Counter(client, "/a").add(1)],
+  ["an update", (client) => client.keys.update("/a", "2")],
+  ["a typed update", (client) => new TypedKey(client, "/a", ANY_TEXT).update(() => 2)],
+  ["transact", (client) => client.transact(async (txn) => txn.set("/a", (await txn.find("/a"))!.value!))],
+])("%s asks with its read, so no request comes between the read and the write", async (_, modify) => {
+  const { server, client, network } = await start();
+  await server.client.keys.set("/a", "1");
+
+  await modify(client);
+  await modify(client);
+
+  const id = expect.stringMatching(/^\S+ \d+ \d+ \d+$/);
+  expect(network).toMatchObject({ questionCount: 0, ids: ["*", id, undefined, id] });
+});
+
+test("a request for the features also asks, so the next write does not", async () => {
+  const { client, network, append } = await start();
+  await client.features();
+  expect(network.questionCount).toBe(1);
+
+  await append();
+
+  expect(network).toMatchObject({ questionCount: 1, ids: [expect.stringMatching(/ 1 1 \d+$/)] });
+});
+
+test("a write has no ID if the question of its read has not arrived", async () => {
+  const { server, client, network } = await start();
+  await server.client.keys.set("/a", "1");
+  network.dropsIdAt = "http://a";
+
+  await client.keys.update("/a", "2");
+
+  expect(network).toMatchObject({ questionCount: 0, ids: ["*", undefined] });
+});
+
+test("a write asks by itself if a proxy blocks the route of its read", async () => {
+  const { server, client, network } = await start();
+  await server.client.keys.set("/a", "1");
+  network.faults.push(reply(404, {}));
+
+  await client.keys.update("/a", "2");
+
+  expect(network).toMatchObject({ questionCount: 1, ids: ["*", expect.stringMatching(/ 1 1 \d+$/)] });
 });
 
 test("the read that precedes a swap is retried for as long as a write", async () => {

@@ -1,14 +1,17 @@
 // Sends a write with an ID if its endpoint accepts one, which makes the write safe to repeat on any member.
 //
 // etcd, kvd 1.5 and a proxy that drops the header would apply each copy. The client therefore asks an endpoint before its
-// first write, and again before each repeat. A member confirms only a question whose header has arrived.
+// first write, and again before each repeat. A member confirms only a question whose header has arrived. Two kinds of read
+// carry the question and so save that round trip: any request for the features, and the read of a read-modify-write, where
+// the delay would also cause more conflicts.
 
 import { ClientError, EtcdErrorCode } from "../errors.ts";
 import { monotonicMs, pause } from "../runtime/clock.ts";
 import { parseServerError } from "../wire/schemas.ts";
 import type { ApiRequest, ApiResponse, RequesterOptions } from "./api-request.ts";
-import type { Attempts, Failure } from "./attempt.ts";
+import { isSuccess, type Attempts, type Failure } from "./attempt.ts";
 import { isHeartbeat } from "./failover.ts";
+import { WRITE_ID_QUESTION } from "./transport.ts";
 import { WriteSession } from "./write-session.ts";
 
 /** The other writes are harmless to repeat, or change the membership, which the cluster cannot record. */
@@ -17,6 +20,8 @@ const PATHS_WITH_ID =
 
 /** The response header: the position of the cluster's session table, the write's state, and for `forgotten` an age. */
 const WRITE_HEADER = "x-kv-write";
+
+const FEATURES_PATH = "/kv/features";
 
 /** How long an endpoint's confirmation holds. The cluster keeps an idle session ten times as long. */
 const CONFIRMED_MS = 60_000;
@@ -68,6 +73,19 @@ export class WriteIds {
     const isWrite = method !== "GET" && method !== "HEAD" && isRead !== true;
     const getsId = isWrite && endpoint === undefined && !isHeartbeat(options) && PATHS_WITH_ID.test(path);
     return getsId ? new Write(this, request, this.#session?.fence ?? null) : null;
+  }
+
+  /** Like `Attempts.make`, for a request that gets no ID. */
+  attemptWithoutId(request: ApiRequest, endpoint: string): Promise<ApiResponse | Failure> {
+    this.attempts.announce(request, endpoint);
+    const { method, path, options } = request;
+    const mayAsk = method === "POST" ? options.precedesWrite === true : path === FEATURES_PATH;
+    if (!mayAsk || this.positionOf(endpoint) !== undefined) return this.attempts.make(request, endpoint);
+    return this.attempts.make(request, endpoint, WRITE_ID_QUESTION).then((outcome) => {
+      // An error can be temporary, or come from a proxy that blocks only this route. The write then asks by itself.
+      if (!("error" in outcome) && isSuccess(outcome.status)) this.note(outcome);
+      return outcome;
+    });
   }
 
   /** Returns an endpoint's position, or null if it ignores IDs, or undefined if it must be asked. */
@@ -181,7 +199,7 @@ export class Write {
     const { attempts, session } = this.#ids;
     const question = {
       method: "GET",
-      path: "/kv/features",
+      path: FEATURES_PATH,
       isIdempotent: true,
       options: this.#request.options,
     } as const;

@@ -40,8 +40,8 @@ export class ScriptedServer implements AsyncDisposable {
     await new Promise<void>((resolve) => void server.listen(0, "127.0.0.1", resolve));
     const scripted = new ScriptedServer(server);
     server.on("request", (request, response) => {
-      // Like etcd, the server knows no write IDs. The client's question about them takes no step.
-      if (request.method === "GET" && JSON.stringify(request.headers).includes("write-id"))
+      // Like etcd, the server knows no write IDs. A write's own question about them takes no step.
+      if (request.method === "GET" && /write-id(?:":"|=)[\w-]/.test(JSON.stringify(request.headers)))
         return void response.writeHead(404).end();
       void readRequest(request).then((seen) => {
         const route = [...scripted.routes].find(([prefix]) => seen.url.startsWith(prefix));

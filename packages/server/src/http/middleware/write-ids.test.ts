@@ -365,6 +365,19 @@ test("only a question that has the header is confirmed, and a page can send the 
   expect((await send("PUT /v2/keys/a", { id: "s 1 1 0" })).state).toBe("repeated");
 });
 
+test.each([0, 3] as const)(
+  "with the setting %d, a read can ask with *, which records nothing",
+  async (level) => {
+    const { api, send } = await start(level);
+
+    for (const key of ["/a", "/b"]) {
+      const reply = await send("POST /kv/txn", { id: "*", body: { reads: [{ key }] } });
+      expect(reply).toMatchObject({ json: { reads: [null] }, position: level === 0 ? undefined : "0" });
+    }
+    expect(api.server.localState.store.sessions.save().sessions).toEqual([]);
+  },
+);
+
 test.each([
   [3, "PUT /v2/keys/a", "", 209],
   [3, "PUT /v2/keys/a", "x".repeat(65), 209],

@@ -18,7 +18,7 @@ import { abridged, OUTCOME_VALUES_MAX_UNITS, readOutcome } from "../../entries/o
 import { KvError, KvErrorCode } from "../../errors/kv-error.ts";
 import { PendingWrite } from "../../propose/pending-write.ts";
 import { keyErrorResponse } from "../encoding/responses.ts";
-import { parseWriteId, writeIdIn, WRITE_HEADER } from "../encoding/write-id.ts";
+import { parseWriteId, QUESTION, writeIdIn, WRITE_HEADER } from "../encoding/write-id.ts";
 
 /** Membership changes are raft's own entries, which cannot have a tag. */
 const SUPPORTED_PATHS = /^\/(?:v2\/keys(?:\/|$)|v2\/auth\/|kv\/(?!members))/;
@@ -58,7 +58,7 @@ export function withWriteIds(
     const isRead = method === "GET" || method === "HEAD" || method === "OPTIONS";
     const text = isRead && path !== "/kv/features" ? undefined : writeIdIn(request);
     if (text === undefined) return handler(request);
-    if (isRead) {
+    if (isRead || text === QUESTION) {
       if (server.mode === "gateway" || server.writePosition === null) return handler(request);
       return Promise.resolve(handler(request)).then((response) => withState(server, response, ""));
     }
