@@ -248,6 +248,17 @@ test("a write asks by itself if a proxy blocks the route of its read", async () 
   expect(network).toMatchObject({ questionCount: 1, ids: ["*", expect.stringMatching(/ 1 1 \d+$/)] });
 });
 
+test("a confirmation on an error response makes a new client wait for the end of an outage", async () => {
+  const { server, client, network } = await start();
+  await server.client.keys.set("/a", "1");
+  const stopping = reply(500, { errorCode: 300, message: "stopped", index: 0 }, { "x-kv-write": "0" });
+  network.faults = [stopping, ...Array.from({ length: 10 }, () => refuse)];
+
+  await client.keys.update("/a", "2");
+
+  expect((await server.client.keys.get("/a")).node.value).toBe("2");
+});
+
 test("the read that precedes a swap is retried for as long as a write", async () => {
   const { server, client, network } = await start();
   await client.keys.set("/a", "old");

@@ -82,8 +82,9 @@ export class WriteIds {
     const mayAsk = method === "POST" ? options.precedesWrite === true : path === FEATURES_PATH;
     if (!mayAsk || this.positionOf(endpoint) !== undefined) return this.attempts.make(request, endpoint);
     return this.attempts.make(request, endpoint, WRITE_ID_QUESTION).then((outcome) => {
-      // An error can be temporary, or come from a proxy that blocks only this route. The write then asks by itself.
-      if (!("error" in outcome) && isSuccess(outcome.status)) this.note(outcome);
+      if ("error" in outcome) return outcome;
+      // An error without the header may come from a proxy that blocks only this route. The write then asks by itself.
+      if (isSuccess(outcome.status) || outcome.header(WRITE_HEADER) !== null) this.note(outcome);
       return outcome;
     });
   }
