@@ -10,7 +10,7 @@ export const WRITE_ID_HEADER = "x-kv-write-id";
 /** The response header with the position of the session table, and what has become of the write. */
 export const WRITE_HEADER = "X-Kv-Write";
 
-/** In place of an ID, this only asks for the position. A read with POST needs it, because an ID would make it a write. */
+/** In place of an ID, this only asks for the position. A transaction without writes needs it, because an ID is recorded. */
 export const QUESTION = "*";
 
 /** A page sends the ID in Accept, because another header would fail the CORS preflight of etcd or of a proxy. */

@@ -19,6 +19,7 @@ import type { RouteCall } from "../routing/route-call.ts";
 import type { Caller } from "../call/caller.ts";
 import { clientKey, nodeJson, textJson } from "../../streams/node-json.ts";
 import { authorizeAttach, leaseUserOf } from "../call/lease-access.ts";
+import { QUESTION, writeIdIn } from "../encoding/write-id.ts";
 import { invalidField, jsonBody, staleFlag } from "../routing/params.ts";
 import { route, type Route } from "../routing/route.ts";
 import { txnBody } from "./txn-body.ts";
@@ -65,6 +66,8 @@ async function serve(
   }
   call.authorize((caller) => authorize(caller, txn));
   if (stale) throw invalidField("stale is only for transactions without writes");
+  if (writeIdIn(call.request) === QUESTION)
+    throw invalidField(`X-Kv-Write-Id: ${QUESTION} is only for transactions without writes`);
   let owner = leaseUserOf(call.caller.identity);
   if (owner !== null && leases !== null && txn.writes.some(({ lease }) => lease !== null))
     owner = await authorizeAttach(call, leases, new Set(txn.writes.flatMap(({ lease }) => lease ?? [])));

@@ -378,7 +378,23 @@ test.each([0, 3] as const)(
   },
 );
 
+test.each([0, 3] as const)("with the setting %d, a transaction with writes rejects *", async (level) => {
+  const { api, send } = await start(level);
+
+  const reply = await send("POST /kv/txn", {
+    id: "*",
+    body: { writes: [{ op: "set", key: "/a", value: "v" }] },
+  });
+
+  expect(reply.json).toMatchObject({ errorCode: 209, cause: expect.stringContaining("X-Kv-Write-Id") });
+  expect(api.server.peek("/1/a")).toBeNull();
+});
+
 test.each([
+  [3, "PUT /v2/keys/a", "*", 209],
+  [3, "PUT /kv/raw/a", "*", 209],
+  [3, "POST /v3/kv/put", "*", 605],
+  [0, "PUT /v2/keys/a", "*", 600],
   [3, "PUT /v2/keys/a", "", 209],
   [3, "PUT /v2/keys/a", "x".repeat(65), 209],
   [3, "PUT /v2/keys/a", "s 1 1", 209],

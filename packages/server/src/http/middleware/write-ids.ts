@@ -58,7 +58,7 @@ export function withWriteIds(
     const isRead = method === "GET" || method === "HEAD" || method === "OPTIONS";
     const text = isRead && path !== "/kv/features" ? undefined : writeIdIn(request);
     if (text === undefined) return handler(request);
-    if (isRead || text === QUESTION) {
+    if (isRead || (text === QUESTION && path === "/kv/txn")) {
       if (server.mode === "gateway" || server.writePosition === null) return handler(request);
       return Promise.resolve(handler(request)).then((response) => withState(server, response, ""));
     }
