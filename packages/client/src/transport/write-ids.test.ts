@@ -248,6 +248,23 @@ test("a write asks by itself if a proxy blocks the route of its read", async () 
   expect(network).toMatchObject({ questionCount: 1, ids: ["*", expect.stringMatching(/ 1 1 \d+$/)] });
 });
 
+test.each([403, 404])(
+  "if a proxy blocks only /kv/features with status %d, a write works and is not repeated",
+  async (status) => {
+    const { server, client, network, time } = await start();
+    await server.client.keys.set("/a", "1");
+    network.questionFaults = Array<Fault>(1_000).fill(reply(status, {}));
+    await client.keys.update("/a", "2");
+    time.nowMs += 60_000;
+    network.faults = [(forward) => forward(), lose];
+
+    await expect(client.keys.update("/a", "3")).rejects.toMatchObject({ outcomeUnknown: true });
+
+    expect(network.ids).toHaveLength(4);
+    expect(await client.keys.set("/a", "4")).toMatchObject({ prevNode: { value: "3" } });
+  },
+);
+
 test("a confirmation on an error response makes a new client wait for the end of an outage", async () => {
   const { server, client, network } = await start();
   await server.client.keys.set("/a", "1");
